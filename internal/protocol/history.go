@@ -27,11 +27,17 @@ func (c History) Append(args []any, have *Loaded) []any {
 func (c History) Args() []any { return c.appendArgs(nil) }
 
 func (c History) appendArgs(args []any) []any {
+	return append(args, 3, c.Marker(), c.inSlot(ProbeKey), c.inSlot(PauseKey), c.Guard.Milliseconds())
+}
+
+// Marker returns the key of the marker.
+func (c History) Marker() string { return c.inSlot(HistoryKey) }
+
+func (c History) inSlot(key string) string {
 	if c.Tag == "" {
-		return append(args, 3, HistoryKey, ProbeKey, PauseKey, c.Guard.Milliseconds())
+		return key
 	}
-	suffix := ":{" + c.Tag + "}"
-	return append(args, 3, HistoryKey+suffix, ProbeKey+suffix, PauseKey+suffix, c.Guard.Milliseconds())
+	return key + ":{" + c.Tag + "}"
 }
 
 // A HistoryReply is the reply of history.lua.

@@ -1,6 +1,7 @@
 package protocol
 
-// Join calls join.lua. After the arguments here, the caller appends the owner value and the seq of each waiter.
+// Join calls join.lua. After the arguments here, the caller appends the owner value and the seq of each waiter, and
+// then KindOfGuarded if that is their kind.
 type Join struct {
 	Keys            []any // see KeyArgs
 	TTL             any

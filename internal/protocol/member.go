@@ -19,11 +19,15 @@ type Member struct {
 	TTL     time.Duration
 	Seq     uint64 // the waiter's number in its manager
 	Value   string // the owner value
-	Kind    string // version, mode and weight; empty: exclusive
+	Kind    string // version, mode and weight; empty: exclusiveKind
 }
 
 // exclusiveKind is the kind for version 1, exclusive mode, weight 1. acquire.lua writes the same string.
 const exclusiveKind = "1x1"
+
+// KindOfGuarded is the kind of an exclusive waiter that wants the age of the restart guard's marker with its grant.
+// Version 2 says that it can read such a message.
+const KindOfGuarded = "2x1"
 
 // KindOfReader is the kind of a reader, which shares the lock with other readers.
 const KindOfReader = "1s1"

@@ -291,6 +291,9 @@ func (s *shard) joinTogether(b *batch, ops []*op) {
 	for _, o := range ops {
 		args = append(args, o.ticket.valueArg, o.ticket.Seq)
 	}
+	if first.wantsMarkerAge() {
+		args = append(args, protocol.KindOfGuarded)
+	}
 	cmd := b.add(args)
 	for i, o := range ops {
 		o.Cmd, o.position, o.sentAs = cmd, int32(i+1), o.ticket.alias()

@@ -18,8 +18,8 @@ import (
 // Every batch that acquires ends with a check, a call of history.lua, which tells for how long the server has forgotten
 // nothing. Until that is longer than any lease, a caller that has the key keeps waiting, and keeps the key.
 //
-// Invariant: a caller is granted a lock only by a reply whose own batch has found the marker old enough. What the
-// manager remembers of earlier checks can only refuse a try, or explain a wait.
+// Invariant: a caller is granted a lock only by a reply whose own batch has found the marker old enough, or by a
+// handover whose script has (guard_handover.go). What the manager remembers of earlier checks never suffices.
 
 // minRefreshInterval is the shortest pause between two requests of a caller that is held back.
 const minRefreshInterval = 10 * time.Millisecond
@@ -138,14 +138,17 @@ func (s *shard) decodeCheck(reply any, err error) (r protocol.HistoryReply, _ er
 func (s *shard) readCheck(c *markerCheck, reply any, err error, sent, now time.Time) {
 	be := s.backend
 	r, err := s.decodeCheck(reply, err)
-	c.err = err
+	c.err, c.slot.markedAt = err, time.Time{}
 	if c.showsUnsupportedServer() {
 		be.AlertLater(slog.LevelError, "", "no lock can be acquired", "error", c.err)
 	}
 	if c.err != nil {
 		return
 	}
-	c.server, c.left = r.Server, be.opts.Guard+time.Millisecond-r.Age // the marker's time is rounded down
+	if s.isIdentified() {
+		c.slot.markedAt = markerTime(r.Server, r.Age)
+	}
+	c.server, c.left = r.Server, be.pauseLeft(r.Age)
 	if c.left <= 0 {
 		c.slot.heldBackUntil = time.Time{}
 		return
@@ -165,10 +168,19 @@ func (s *shard) readCheck(c *markerCheck, reply any, err error, sent, now time.T
 	}
 }
 
+// pauseLeft returns for how long a marker of the given age still holds back new locks; 0 or less: it does not.
+func (be *Backend) pauseLeft(age time.Duration) time.Duration {
+	return be.opts.Guard + time.Millisecond - age // the marker's time is rounded down
+}
+
 // showsUnsupportedServer reports whether the check has shown that the guard cannot work with this server.
 func (c *markerCheck) showsUnsupportedServer() bool {
 	return errors.Is(c.err, errNoHistory) || errors.Is(c.err, errNotOneServer)
 }
+
+// isIdentified reports whether decodeCheck knows what it can of the server. With Sentinel's cluster client, askIdentity
+// never asks.
+func (s *shard) isIdentified() bool { return s.identity.known || s.backend.clientKind.twoFences }
 
 // passesGuard reports whether the caller of an acquire that has the key may be granted the lock. If not, it fails the
 // caller or arranges for another acquire.
@@ -181,8 +193,7 @@ func (be *Backend) passesGuard(o *op, s *shard, now time.Time) bool {
 		t.Abandon(c.err)
 	case c == nil || c.err != nil: // only a check in the acquire's own batch counts (G22)
 		be.confirm(t)
-	case !s.identity.known && !be.clientKind.twoFences:
-		// The server may not run a batch in order. With Sentinel's cluster client, askIdentity never asks.
+	case !s.isIdentified(): // the server may not run a batch in order
 		be.confirm(t)
 	case c.left <= 0:
 		return true

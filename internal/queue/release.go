@@ -38,7 +38,7 @@ func (*releases) command(o *op, args []any, manager any, loaded *protocol.Loaded
 	}
 	return protocol.Release{
 		Keys: ln.scriptKeys(), Value: t.valueArg, Manager: manager, Grants: ln.slot.grants,
-		Member: member, Foreign: o.mustKeepKey(o.Sent), Kind: t.Kind(),
+		Member: member, Foreign: o.mustKeepKey(o.Sent), Kind: t.Kind(), Marker: t.markerForRelease(),
 	}.Append(args, loaded)
 }
 

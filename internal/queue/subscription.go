@@ -205,6 +205,9 @@ func (e *events) onGrantChannel(channel, message string) {
 		e.onKeyMessage(channel, rest, (*Backend).onLimit)
 	case "share":
 		e.onGrantMessage(protocol.DecodeShares(rest))
+	case "aged":
+		g, err := protocol.DecodeAgedGrant(rest)
+		e.onGrantMessage([]protocol.Grant{g}, err)
 	default:
 		g, err := protocol.DecodeGrant(message)
 		e.onGrantMessage([]protocol.Grant{g}, err)

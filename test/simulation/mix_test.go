@@ -16,7 +16,14 @@ import (
 func TestMixes(t *testing.T) { scenario(playMix).each(t, func(*story) {}) }
 
 // TestGuardedMixes plays it with the restart guard, on servers that lose writes.
-func TestGuardedMixes(t *testing.T) { scenario(playGuardedMix).each(t, func(*story) {}) }
+func TestGuardedMixes(t *testing.T) {
+	aged := 0
+	runs := scenario(playGuardedMix).each(t, func(s *story) { aged += s.aged })
+	t.Logf("%d grant messages with the marker's age", aged)
+	if runs >= 50**tries {
+		require.Positive(t, aged, "no mix plays a handover that needs no confirmation")
+	}
+}
 
 func TestRegressionMixes(t *testing.T) {
 	for _, seed := range []uint64{

@@ -20,9 +20,14 @@ func (*warden) doubt([]string)                   {}
 func (*warden) placed([]string, any) func()      { return nil }
 func (*warden) begin(*call)                      {}
 func (*warden) running(*call)                    {}
-func (*warden) publishes(string)                 {}
 func (*warden) wasPutBack(_, _ string)           {}
 func (*warden) hasLeft(_, _ string, how removal) {}
+
+func (w *warden) publishes(text string) {
+	if strings.HasPrefix(text, "aged ") {
+		w.mix.story.aged++
+	}
+}
 
 // subscribes learns the id of a manager from the name of its channel.
 func (w *warden) subscribes(p *process, channel string, _ bool) {

@@ -118,7 +118,7 @@ func ownerValues(script string, args []string) (values []string) {
 	case "free":
 		return args
 	case "join":
-		for i := 5; i < len(args); i += 2 {
+		for i := 5; i+1 < len(args); i += 2 { // the kind may follow
 			values = append(values, args[i])
 		}
 		return values

@@ -19,6 +19,7 @@ type story struct {
 	simple     bool // no trouble, and one key
 	passed     int  // how often a caller has passed a lock on to another
 	congested  bool // a caller has joined a queue as it does in congestion
+	aged       int  // how many grant messages had the age of the restart guard's marker
 }
 
 type line struct {

@@ -8,7 +8,7 @@
 --   asks     the caller's queue member, if it wants to share the key but is still told
 --            by the reply; else nil
 --   found    the first member of the queue and its score, if it was popped already; else nil
--- It returns a table: own (the waiter belongs to the calling manager), seq, value, ttl, token, and time (reply of
+-- It returns a table: own (the waiter belongs to the calling manager), seq, value, ttl, token, age, and time (reply of
 -- TIME). If Redis refuses access to the queue, it returns nil and the error, for the script to return. If no waiter can
 -- be notified, it returns nil and no error, and the third value reports whether the queue still has waiters.
 --
@@ -26,14 +26,14 @@
 -- Managers that do not listen here are sent "look key". They receive it if they are subscribed at a replica of this
 -- server, and then repair their subscription.
 --
--- A queue member is manager:ttl:seq:kind:value. The kind is 1x1 (version 1, exclusive, weight 1), or one of the kinds
+-- A queue member is manager:ttl:seq:kind:value. The kind is 1x1 (version 1, exclusive, weight 1), 2x1, or one of the kinds
 -- in sharing.lua, whose waiters are admitted together. A waiter of an unknown kind, from a newer version of the
 -- library, becomes the only holder, which is always safe. An entry that is not a valid member stays where it is.
 -- member.lua also reads the members of format 0.
 --
 -- A grant message is
 -- "token seconds microseconds seq #key key value": digits and lengths first,
--- because key and value may hold any byte.
+-- because key and value may hold any byte. For a waiter of kind 2x1, "aged milliseconds " may come first.
 
 -- include tell.lua
 
@@ -60,7 +60,7 @@ local function handover(self, channel, asks, found)
     end
     for i = 1, #found, 2 do -- a key of the wrong type has no waiters
       local manager, ttl, seq, kind, value = parseMember(found[i])
-      local shares = kind and kind ~= '1x1' and sharing(redis.call('TIME')).knows(kind)
+      local shares = kind and kind ~= '1x1' and kind ~= '2x1' and sharing(redis.call('TIME')).knows(kind)
       local own = manager == self and not shares
       local hears = own or found[i] == asks
       if manager and not hears and not (deaf and deaf[manager]) then
@@ -94,7 +94,7 @@ local function handover(self, channel, asks, found)
         end
         -- include grant.lua
         if type(told) ~= 'table' then
-          next = {own = own, seq = seq, value = value, ttl = ttl, token = token, time = time}
+          next = {own = own, seq = seq, value = value, ttl = ttl, token = token, age = age, time = time}
           break
         end
         deaf = deaf or {}

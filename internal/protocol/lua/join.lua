@@ -6,12 +6,14 @@
 -- ARGV  1 ttl in ms   2 manager id   3 channel prefix
 --       4 the member of a waiter that called before them and whose join is not answered yet, or ''
 --       5 the last holder that they have seen, as for acquire.lua
---       6 and on: the owner value and the seq of each caller
+--       6 and on: the owner value and the seq of each caller; then their kind, unless it is 1x1
 -- Reply the replies of acquire.lua to the first callers. If there are fewer replies than callers, the last one is a
 --       number or a text, and each remaining caller has the place that is one more than that of the caller before it.
 --       An error of acquire.lua is the reply to all.
 --
 -- Invariant: running it again, or after calls of acquire.lua for the same callers, changes no more than those calls would.
+
+local memberKind = #ARGV % 2 == 0 and table.remove(ARGV) or '1x1'
 
 local function acquire(ARGV)
   -- include acquire.lua
@@ -26,7 +28,7 @@ local function follow(from, place)
     end
     place = place + 1
     entries[i - from + 1] = string.format('%d%08d', (place - place % 1e8) / 1e8, place % 1e8) -- see grant.lua
-    entries[i - from + 2] = prefix .. ARGV[i + 1] .. ':1x1:' .. ARGV[i]
+    entries[i - from + 2] = prefix .. ARGV[i + 1] .. ':' .. memberKind .. ':' .. ARGV[i]
   end
   return redis.call('ZADD', KEYS[2], 'NX', unpack(entries)) == #entries / 2
 end
@@ -34,7 +36,7 @@ end
 local replies, walked = {}, nil
 for i = 6, #ARGV, 2 do
   local ahead = i == 6 and ARGV[4] or nil
-  local reply = acquire({ARGV[i], ARGV[1], 'join', ARGV[2], ARGV[3], ARGV[i + 1], '', '', '', ahead, ARGV[5], walked})
+  local reply = acquire({ARGV[i], ARGV[1], 'join', ARGV[2], ARGV[3], ARGV[i + 1], '', '', memberKind, ahead, ARGV[5], walked})
   if type(reply) == 'table' and reply.err then
     return reply
   end

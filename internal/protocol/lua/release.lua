@@ -1,6 +1,6 @@
 -- Release the lock to the next in line, or leave the line.
 --
--- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped, 6 sharers
+-- KEYS  1 lock, 2 queue, 3 fence, 4 shortest, 5 skipped, 6 sharers; the last may be the restart guard's marker
 -- ARGV  1 owner value   2 manager id   3 channel prefix
 --       4 queue member of a waiter that may stand in the line, or ''
 --       5 'foreign' if, as far as it knows, the caller cannot have put the owner value in the
@@ -11,8 +11,8 @@
 --       2: released, and handed to a waiter of another manager, or others hold it as well
 --       4: foreign, and the key has the owner value: the waiter has left the line
 --       5: call again: the line is too long for one script. The key may stay taken for a second until then
---       {3, seconds, microseconds, seq, token, value}: released and handed to
---       this manager's waiter `seq`, whose owner value is `value`
+--       {3, seconds, microseconds, seq, token, value, age}: released and handed to
+--       this manager's waiter `seq`, whose owner value is `value`. grant.lua says when there is an age
 --
 -- Invariants: only the owner's own value is ever removed. The lock key is never absent while the queue has a waiter
 -- that can be notified. Running it again is harmless.
@@ -26,7 +26,7 @@ if left and redis.call('EXISTS', KEYS[2]) == 0 then
   redis.call('DEL', KEYS[4])
 end
 local holder = redis.pcall('GET', KEYS[1])
-if not left and ARGV[4] ~= '' and holder == (ARGV[6] or '1x1') .. ':' .. ARGV[1] then
+if not left and ARGV[4] ~= '' and holder == (string.match(ARGV[4], '^[^:]*:%d+:%d+:([^:]*:)') or '') .. ARGV[1] then
   holder = ARGV[1] -- a script of format 0 has granted it the key: see acquire.lua
 end
 if holder ~= ARGV[1] then
@@ -66,10 +66,11 @@ if found[1] then
   local manager, ttl, seq, kind, value = string.match(found[1], '^([^:]*):(%d+):(%d+):([^:]*):(.*)$')
   local own, channel = manager == ARGV[2], ARGV[3]
   -- include listens.lua
-  if kind == '1x1' and #manager ~= 22 and (own or listens(manager, channel)) then -- 22: see member.lua
+  local exclusive = kind == '1x1' or kind == '2x1'
+  if exclusive and #manager ~= 22 and (own or listens(manager, channel)) then -- 22: see member.lua
     -- include grant.lua
     if own then
-      return {3, time[1], time[2], seq, token, value}
+      return {3, time[1], time[2], seq, token, value, age}
     elseif type(told) ~= 'table' then
       return 2
     end
@@ -97,6 +98,6 @@ if not next then
   return 1
 end
 if next.own then
-  return {3, next.time[1], next.time[2], next.seq, next.token, next.value}
+  return {3, next.time[1], next.time[2], next.seq, next.token, next.value, next.age}
 end
 return 2

@@ -19,6 +19,10 @@ func init() {
 		}
 		check(manager.Close())
 	}
+	modes["obey-guarded"] = func(args []string) {
+		manager = must(redislock.NewLockManager(client, redislock.WithPrefix("app:"), redislock.WithRestartGuard(lease)))
+		obey(args)
+	}
 }
 
 // features each use a part of the library, and panic unless it works.
