@@ -41,6 +41,7 @@ func TestEachLibraryAcquiresLocks(t *testing.T) {
 		throughput("alone", use{processes: 1, callers: 1, keys: 1}),
 		throughput("uncontended", use{processes: 1, callers: 16, keys: 16}),
 		throughput("contended", use{processes: 4, callers: 8, keys: 1}),
+		throughput(oneKeyOfSixteen, use{processes: 2, callers: 2, keys: 1}), // with replicas
 		throughput("keys", use{processes: 2, callers: 16, keys: 4}),
 		order(),
 	} {

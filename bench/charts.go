@@ -163,7 +163,8 @@ func (s samples) serviceChart() chart {
 	for _, p := range percentiles {
 		c.groups = append(c.groups, fmt.Sprint(p, "th"))
 	}
-	c.bars = barsOf(s.peers(scenario), percentiles, func(p int, peer string) (float64, string) {
+	libraries := slices.DeleteFunc(s.peers(scenario), func(name string) bool { return !slices.Contains(inService, name) })
+	c.bars = barsOf(libraries, percentiles, func(p int, peer string) (float64, string) {
 		wait := orNone(s.of(scenario, peer, waitFigure("hot", p))) / 1000
 		return wait, twoDigits(wait)
 	})

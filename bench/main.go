@@ -39,11 +39,12 @@ func main() {
 		from  = flag.String("from", "", "results.json of a run to report on, in place of a new run")
 		out   = flag.String("out", "", "folder for results.json, results.md with the targets, figures.txt, and results.txt for benchstat; empty: none")
 		page  = flag.String("report", "", "page to write the summary into, between its marks; empty: none")
+		cost  = flag.String("checklist", "", "page to write the cost of the checklist into, between its marks; empty: none")
 		front = flag.String("readme", "", "page to write the table of one service into, between its marks; empty: none")
 		merge = flag.Bool("merge", false, "with -out: keep what its results.json has of scenarios that are not measured now")
 		ways  = flag.String("round-trip", "", "by how much longer to make round trips, such as 0,1ms,2.3ms: all is measured with each; empty: all without, and some with a few")
 		plots = flag.String("plots", "", "folder to draw plots into; empty: none")
-		loads = flag.String("recovery", "", "in place of the benchmark, measure the recovery from a stall at these `loads`, such as server:0.8,quorum:0.6,cluster:0.5; only -deadline, -peers and -rounds apply")
+		loads = flag.String("recovery", "", "in place of the benchmark, measure the recovery from a stall at these `loads`, such as server:0.8,quorum:0.6,cluster:0.5; only -deadline, -keys, -wait, -peers and -rounds apply")
 		waits = flag.String("deadline", "", "with -recovery: the callers' `deadlines`, such as 1s,2.4s,10s: each load is measured with each; empty: "+requestTimeout.String())
 	)
 	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
@@ -52,6 +53,8 @@ func main() {
 	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks, 1,000 managers or overload on free keys")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")
 	flag.StringVar(&o.profile, "cpuprofile", "", "`file` for a profile of the client over the whole run: name one scenario and one peer")
+	flag.IntVar(&o.keys, "keys", recoveryKeys, "with -recovery: how many keys the callers share")
+	flag.DurationVar(&o.wait, "wait", 0, "with -recovery: redislock's WithWaitTimeout; 0: none")
 	flag.Parse()
 	redis.SetLogger(silent{}) // it tells of each failure to connect
 	err := func() (err error) {
@@ -67,8 +70,8 @@ func main() {
 		if *loads != "" {
 			return measureRecoveries(*loads, *waits, o)
 		}
-		if *waits != "" {
-			return errors.New("-deadline needs -recovery")
+		if *waits != "" || o.keys != recoveryKeys || o.wait != 0 {
+			return errors.New("each of -keys, -wait and -deadline needs -recovery")
 		}
 		if o.roundTrips, err = parseRoundTrips(*ways); err != nil {
 			return err
@@ -90,7 +93,7 @@ func main() {
 		r = r.merge(earlier)
 		heavyRate = cmp.Or(r.HeavyRate, highestRate)
 		fmt.Print(r.benchmarks(), "\n", r.report(), r.besideEarlier())
-		return errors.Join(err, r.publish(*out, *page, *front, *plots))
+		return errors.Join(err, r.publish(*out, *page, *cost, *front, *plots))
 	}()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -112,6 +115,8 @@ type options struct {
 	profile          string // file for that of the CPU; empty: none
 	quick, trial     bool
 	roundTrips       []time.Duration // none: see usualWays
+	keys             int             // of -recovery
+	wait             time.Duration   // likewise
 }
 
 // plan returns the scenarios to measure.
@@ -190,19 +195,20 @@ func measure(o options, save func(*results) error) (*results, error) {
 }
 
 // publish writes results, report and plots to where they are wanted.
-func (r *results) publish(out, page, readme, plots string) error {
+func (r *results) publish(out, page, checklist, readme, plots string) error {
 	if out != "" {
 		if err := r.write(out); err != nil {
 			return err
 		}
 	}
-	if page != "" {
-		if err := writeBetweenMarks(page, r.summary()); err != nil {
-			return err
+	for _, part := range []struct {
+		path, mark string
+		text       func() string
+	}{{page, "bench", r.summary}, {checklist, "checklist", r.checklist}, {readme, "bench", r.readme}} {
+		if part.path == "" {
+			continue
 		}
-	}
-	if readme != "" {
-		if err := writeBetweenMarks(readme, r.readme()); err != nil {
+		if err := writeBetweenMarks(part.path, part.mark, part.text()); err != nil {
 			return err
 		}
 	}

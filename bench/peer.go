@@ -67,17 +67,21 @@ type contender struct {
 	ownKeys     int  // if not 0, takes part only where at most so many callers have a key each
 	line        bool // takes part only where all callers want one key
 	only        kind // takes part only in scenarios of this kind, if it is not ""
+	advised     bool // also takes part where the checklist is measured
+	replicas    int  // how many the server needs; if any, it takes part only there
 
 	on      topology // where it takes part
 	slow    bool     // takes part only where one caller meets a fault, in one round: it takes seconds
 	lingers bool     // when a peer is closed, a goroutine of it sleeps on for 5 s, which does no harm
 
-	open       func(addrs []string, ttl time.Duration, s settings) (peer, error)
+	open       opener
 	best       func(u use) settings // the fastest that neither hangs nor fails
 	why        string               // the settings and their reasons, for the report
 	candidates []settings           // what was tried: see -trial
 	inRedis    func(key string) string
 }
+
+type opener = func(addrs []string, ttl time.Duration, s settings) (peer, error)
 
 // A use is what peers are opened for; the best settings depend on it.
 type use struct {
@@ -136,7 +140,7 @@ func contenders() []contender {
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), redsyncUntuned,
-		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, impatientPeer,
+		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, replicasPeer, impatientPeer,
 	}
 }
 

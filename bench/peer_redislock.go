@@ -33,7 +33,7 @@ var directPeer = contender{
 // lingerPeer keeps a key for its next call.
 var lingerPeer = contender{
 	name: "redislock, WithLinger", role: variant, ownKeys: 1,
-	open:    openWithOption(redislock.WithLinger(10 * time.Millisecond)),
+	open:    openWithOption(openRedislock(), redislock.WithLinger(10*time.Millisecond)),
 	best:    always(settings{}),
 	why:     whyVariant,
 	inRedis: same,
@@ -42,57 +42,35 @@ var lingerPeer = contender{
 // impatientPeer leaves the queue while its caller still has time.
 var impatientPeer = contender{
 	name: "redislock, WithWaitTimeout", role: variant, only: ofCrowd,
-	open:    openWithOption(redislock.WithWaitTimeout(crowdWait)),
-	best:    always(settings{}),
-	why:     whyVariant,
-	inRedis: same,
-}
-
-// guardPeer has a restart guard whose wait is over.
-var guardPeer = contender{
-	name: "redislock, WithRestartGuard", role: variant, ownKeys: 64,
-	open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
-		const ageMarker = `return redis.call('SET', KEYS[1], string.match(redis.call('INFO', 'replication'), 'master_replid:(%x+)') .. ' 0')`
-		client := redis.NewClient(&redis.Options{Addr: addrs[0]})
-		defer client.Close()
-		if err := client.Eval(context.Background(), ageMarker, []string{"redislock:history"}).Err(); err != nil {
-			return nil, err
-		}
-		return openRedislock(redislock.WithRestartGuard(ttl))(addrs, ttl, s)
-	},
+	open:    openWithOption(openRedislock(), redislock.WithWaitTimeout(crowdWait)),
 	best:    always(settings{}),
 	why:     whyVariant,
 	inRedis: same,
 }
 
 // openWithOption opens peers that pass the option to each Acquire.
-func openWithOption(option redislock.LockOption) func(addrs []string, ttl time.Duration, s settings) (peer, error) {
+func openWithOption(open opener, option redislock.LockOption) opener {
 	return func(addrs []string, ttl time.Duration, s settings) (peer, error) {
-		p, err := openRedislock()(addrs, ttl, s)
-		if err != nil {
-			return nil, err
+		p, err := open(addrs, ttl, s)
+		if err == nil {
+			p.(interface{ addOption(redislock.LockOption) }).addOption(option)
 		}
-		return withOption{p.(*redislockProcess), option}, nil
+		return p, err
 	}
-}
-
-type withOption struct {
-	*redislockProcess
-	option redislock.LockOption
-}
-
-func (p withOption) Acquire(ctx context.Context, key string) (func() error, error) {
-	lock := p.manager.Lock(ctx, key, p.ttl, p.option)
-	return lock.Unlock, lock.Wait().Err
 }
 
 type redislockProcess struct {
 	client  redis.UniversalClient
 	manager *redislock.LockManager
 	ttl     time.Duration
+	options []redislock.LockOption // of Acquire
 }
 
-func openRedislock(options ...redislock.Option) func(addrs []string, ttl time.Duration, s settings) (peer, error) {
+func (p *redislockProcess) addOption(option redislock.LockOption) {
+	p.options = append(p.options, option)
+}
+
+func openRedislock(options ...redislock.Option) opener {
 	return func(addrs []string, ttl time.Duration, s settings) (peer, error) {
 		client, commands, err := goRedis(addrs, s)
 		if err != nil {
@@ -102,12 +80,12 @@ func openRedislock(options ...redislock.Option) func(addrs []string, ttl time.Du
 		if err != nil {
 			return nil, err
 		}
-		return &redislockProcess{client, manager, ttl}, nil
+		return &redislockProcess{client: client, manager: manager, ttl: ttl}, nil
 	}
 }
 
 func (p *redislockProcess) Acquire(ctx context.Context, key string) (func() error, error) {
-	lock := p.manager.Lock(ctx, key, p.ttl)
+	lock := p.manager.Lock(ctx, key, p.ttl, p.options...)
 	return lock.Unlock, lock.Wait().Err
 }
 

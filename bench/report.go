@@ -12,12 +12,12 @@ import (
 )
 
 // writeBetweenMarks replaces the part of a page that the benchmark writes.
-func writeBetweenMarks(path, text string) error {
+func writeBetweenMarks(path, mark, text string) error {
 	page, err := os.ReadFile(path)
 	if err != nil {
 		return err
 	}
-	const begin, end = "<!-- bench -->\n", "<!-- /bench -->\n"
+	begin, end := "<!-- "+mark+" -->\n", "<!-- /"+mark+" -->\n"
 	before, rest, found := strings.Cut(string(page), begin)
 	_, after, found2 := strings.Cut(rest, end)
 	if !found || !found2 {

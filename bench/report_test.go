@@ -132,13 +132,13 @@ func TestSummaryIsWrittenBetweenItsMarkers(t *testing.T) {
 	require.NoError(t, os.WriteFile(page, []byte("before\n"+begin+"old\n"+end+"after\n"), 0o644))
 	r := someResults()
 	for range 2 { // again, in place of the first
-		require.NoError(t, writeBetweenMarks(page, r.summary()))
+		require.NoError(t, writeBetweenMarks(page, "bench", r.summary()))
 		text, err := os.ReadFile(page)
 		require.NoError(t, err)
 		require.Equal(t, "before\n"+begin+r.summary()+end+"after\n", string(text))
 	}
 	require.NoError(t, os.WriteFile(page, []byte("no marks"), 0o644))
-	require.ErrorContains(t, writeBetweenMarks(page, r.summary()), "lacks the marks")
+	require.ErrorContains(t, writeBetweenMarks(page, "bench", r.summary()), "lacks the marks")
 }
 
 // The summary compares with the fastest library, not with a floor. The report does not hide a missed target.
@@ -218,9 +218,12 @@ func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
 
 func TestReadmeShowsAServiceWithOneMillisecondAdded(t *testing.T) {
 	r := someService("service/1000@1ms")
-	const row = "hot key, 99th percentile, ms | 99 | 1,980 | – | 990 | – |\n"
-	require.Contains(t, r.readme(), row)
-	require.Contains(t, r.summary(), row)
+	r.Samples = append(r.Samples, sample{Scenario: readmeService, Peer: guardPeer.name, Figures: figures{waitFigure("hot", 99): 120_000}})
+	require.Contains(t, r.readme(), "hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – |\n")
+	require.Contains(t, r.checklist(), "hot key, 99th percentile, ms | 99 | 120 | – | 990 |\n")
+	guard := find(t, r.Samples.targets(), "WithRestartGuard, + 1 ms, hot key")
+	require.Equal(t, "1.21", guard.ratio)
+	require.False(t, guard.reached)
 	svg, err := r.Samples.serviceChart().svg()
 	require.NoError(t, err)
 	require.Contains(t, string(svg), ">1,980<")

@@ -134,6 +134,11 @@ func (b *bench) measure(c contender) (figures, error) {
 	if err := b.site.reset(); err != nil {
 		return nil, err
 	}
+	if c.replicas > 0 {
+		if err := b.site.addReplicas(c.replicas); err != nil {
+			return nil, err
+		}
+	}
 	ping, err := b.site.ping()
 	if err != nil {
 		return nil, err

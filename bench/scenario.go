@@ -46,7 +46,10 @@ func (s scenario) roundsOf(asked int) int {
 
 // admits reports whether a contender takes part.
 func (s scenario) admits(c contender) bool {
-	return c.on == s.on && s.takes(c) && (c.only == "" || c.only == kindOf(s.name))
+	if c.advised && measuresChecklist(s.name) {
+		return true
+	}
+	return c.on == s.on && c.replicas == 0 && s.takes(c) && (c.only == "" || c.only == kindOf(s.name))
 }
 
 type method func(ctx context.Context, b *bench, c contender, peers []peer) (figures, error)

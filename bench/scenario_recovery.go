@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redislock/redislock"
 )
 
 // The recovery scenario is the overload on shared keys, with a CPU quota on real servers in place of the imitated limit.
@@ -20,7 +22,7 @@ import (
 // The fleet.
 const (
 	recoveryManagers = 100
-	recoveryKeys     = 100
+	recoveryKeys     = 100 // by default
 	recoveryRate     = 300 // requests a second
 )
 
@@ -91,6 +93,9 @@ func measureRecoveries(loads, deadlines string, o options) error {
 	if err != nil {
 		return err
 	}
+	if o.keys < 1 || o.wait < 0 {
+		return fmt.Errorf("-keys %d, -wait %v: want at least one key, and no negative wait", o.keys, o.wait)
+	}
 	dir, err := os.MkdirTemp("", "bench-")
 	if err != nil {
 		return err
@@ -102,9 +107,9 @@ func measureRecoveries(loads, deadlines string, o options) error {
 	for _, r := range all {
 		runs, err := b.attempt(scenario{
 			name: r.name, on: r.on, limit: 2 * time.Minute, measure: r.measure,
-			use:   use{processes: recoveryManagers, ttl: overload.ttl},
+			use:   use{processes: recoveryManagers, keys: o.keys, ttl: overload.ttl},
 			takes: func(c contender) bool { return o.peers.MatchString(c.name) },
-		}, r.contenders(), dir)
+		}, r.contenders(o.wait), dir)
 		if err != nil {
 			return err
 		}
@@ -116,11 +121,14 @@ func measureRecoveries(loads, deadlines string, o options) error {
 	return nil
 }
 
-// contenders are this library and redsync, each with its defaults.
-func (r recovery) contenders() []contender {
+// contenders are this library and redsync, each with its defaults, except for our wait timeout if that is not 0.
+func (r recovery) contenders(wait time.Duration) []contender {
 	both := []contender{redislockPeer, redsyncPeer}
 	if r.on == quorum {
 		both = []contender{redislockQuorum, redsyncAll}
+	}
+	if wait > 0 {
+		both[0].open = openWithOption(both[0].open, redislock.WithWaitTimeout(wait))
 	}
 	for i := range both {
 		both[i].on, both[i].best = r.on, always(settings{})
@@ -134,7 +142,7 @@ func (r recovery) measure(ctx context.Context, b *bench, c contender, peers []pe
 			return nil, err
 		}
 	}
-	l := load{rate: recoveryRate, hotRate: recoveryRate, hotKeys: recoveryKeys, deadline: r.deadline}
+	l := load{rate: recoveryRate, hotRate: recoveryRate, hotKeys: b.scenario.use.keys, deadline: r.deadline}
 	requests := l.plan(uint64(b.round), len(peers), recoveryEnd)
 	played := make(chan error, 1)
 	go func() { played <- l.offer(ctx, peers, requests) }()

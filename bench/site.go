@@ -61,6 +61,9 @@ type site struct {
 	servers []*server
 	formed  *redisserver.Cluster // of a cluster
 
+	dir      string                // for the servers' folders
+	replicas []*redisserver.Server // of the first server, until the next reset
+
 	roundTrip time.Duration // over that of loopback
 	ways      []*way        // to each of the servers; none: directly
 
@@ -72,7 +75,7 @@ type site struct {
 // startSite starts servers of their own, with their files in folders below dir, and makes round trips so
 // much longer.
 func startSite(on topology, roundTrip time.Duration, dir string) (s *site, err error) {
-	s = &site{on: on, down: -1}
+	s = &site{on: on, dir: dir, down: -1}
 	defer func() {
 		if err != nil {
 			s.close()
@@ -117,6 +120,9 @@ func (s *site) close() {
 	for _, one := range s.servers {
 		one.close()
 	}
+	for _, replica := range s.replicas {
+		replica.Kill()
+	}
 	if s.formed != nil {
 		s.formed.Kill()
 	}
@@ -138,7 +144,7 @@ func (s *site) addrs() (addrs []string) {
 
 // reset leaves nothing of what was measured before, on any of the servers.
 func (s *site) reset() error {
-	if err := s.await(); err != nil {
+	if err := errors.Join(s.removeReplicas(), s.await()); err != nil {
 		return err
 	}
 	for _, one := range s.servers {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -49,9 +50,10 @@ var inService = []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.na
 // readme returns the table that the project's README shows.
 func (r *results) readme() string {
 	d := r.document()
-	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s",
+	d.text("A service gets %s requests a second, with %g ms added to each round trip (%d cores shared with Redis).\n%s",
 		thousands(lightRate), millis(near), r.CPUs, theService)
-	d.table(append([]string{""}, inService...), d.figureRows(inService, []headlineFigure{
+	libraries := slices.Insert(slices.Clone(inService), 1, guardPeer.name)
+	d.table(append([]string{""}, libraries...), d.figureRows(libraries, []headlineFigure{
 		{readmeService, waitFigure("hot", 99), "wait for a hot key, 99th percentile, ms", 1000},
 		{readmeService, waitFigure("free", 50), "wait for a free key, median, ms", 1000},
 	}))
@@ -74,10 +76,11 @@ func (r *results) summary() string {
 	return d.String()
 }
 
-// headlineWaits shows a service at each round trip, and under the heavier load at the longest.
+// headlineWaits shows a service on loopback, and under the heavier load at the longest round trip. The checklist's table
+// has the one between.
 func (d *document) headlineWaits() {
 	var rows [][]string
-	for _, scenario := range []string{serviceName(lightRate), readmeService, atRoundTrip(serviceName(heavyRate), far)} {
+	for _, scenario := range []string{serviceName(lightRate), atRoundTrip(serviceName(heavyRate), far)} {
 		rows = append(rows, d.figureRows(inService, []headlineFigure{
 			{scenario, waitFigure("hot", 99), describeService(scenario) + ": hot key, 99th percentile, ms", 1000},
 			{scenario, waitFigure("free", 50), "free key, median, ms", 1000},

@@ -16,7 +16,8 @@ type verdict struct {
 
 // targets tells for each target whether it was reached.
 func (s samples) targets() []verdict {
-	return slices.Concat(s.targetsOfAService(), s.targetsOnLoopback(), s.targetsOverANetwork(), s.targetsOfCost(), s.targetsUnderOverload())
+	return slices.Concat(s.targetsOfAService(), s.targetsOnLoopback(), s.targetsOverANetwork(), s.targetsOfTheGuard(),
+		s.targetsOfCost(), s.targetsUnderOverload())
 }
 
 func (s samples) targetsOfAService() (all []verdict) {
