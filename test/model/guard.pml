@@ -6,7 +6,8 @@
  * back), acquire.lua and history.lua. Anything may happen between two of them, and before the reply arrives.
  *
  * Options: TTL, MAXTTL: ticks. FLUSHES, RESTARTS, FAILOVERS: how often Redis forgets. GHOSTS: acquisitions that run after
- * their caller has stopped waiting for the reply. UNGUARDED: no guard. Outside the guard's conditions: TWOMASTERS (the
+ * their caller has stopped waiting for the reply. UNGUARDED: no guard. PROOF: a grant may carry the marker's age.
+ * Outside the guard's conditions: TWOMASTERS (the
  * old master goes on renewing), ROLLBACK (a restart keeps the replication id), SAMEVALUE (all have one owner value).
  */
 
@@ -83,6 +84,9 @@ mtype step[N];
 byte since[N]; /* ticks since the request was sent */
 byte lease[N]; /* in the reply; 0: the key is not the caller's */
 bool old[N];   /* in the reply: the marker is old enough */
+#ifdef PROOF
+byte proven[N]; /* ticks left of the lease in a grant that is in flight, and shows a marker that is old enough */
+#endif
 
 hidden byte q;
 hidden Data spare;
@@ -133,6 +137,22 @@ inline tick(d) {
 #define PASSES old[me]
 #endif
 
+#if defined(BREAK_GRANTAGE)
+#define PROVES (db.marker == HISTORY)
+#elif defined(BREAK_GRANTID)
+#define PROVES AGED
+#else
+#define PROVES (db.marker == HISTORY && AGED)
+#endif
+
+/* grant.lua */
+inline handOver(c) {
+	take(c);
+#ifdef PROOF
+	proven[c] = (PROVES -> TTL : proven[c])
+#endif
+}
+
 #define me _pid
 
 active [N] proctype Caller() {
@@ -170,6 +190,14 @@ end:
 		fi;
 		endRequest(me)
 	}
+#ifdef PROOF
+	/* Such a grant arrives at any time, or never. The library trusts fewer of them: see guard_handover.go. */
+	:: d_step { (st[me] == Waiting || st[me] == HeldBack) && proven[me] ->
+		for (q : 0 .. N - 1) { assert(valid[q] == 0) }
+		st[me] = Held; valid[me] = proven[me]; proven[me] = 0;
+		endRequest(me)
+	}
+#endif
 
 	/* A holder renews, without a check. */
 	:: d_step { st[me] == Held && !step[me] -> step[me] = Renew }
@@ -201,8 +229,8 @@ end:
 	:: atomic { st[me] == Gone && db.key == VALUE(me) ->
 		db.key = 0; db.pttl = 0;
 		if
-		:: st[(me + 1) % N] == Waiting -> take((me + 1) % N)
-		:: st[(me + N - 1) % N] == Waiting -> take((me + N - 1) % N)
+		:: st[(me + 1) % N] == Waiting -> handOver((me + 1) % N)
+		:: st[(me + N - 1) % N] == Waiting -> handOver((me + N - 1) % N)
 		:: true
 		fi
 	}
@@ -243,6 +271,9 @@ end:
 		tick(former);
 #endif
 		for (q : 0 .. N - 1) {
+#ifdef PROOF
+			proven[q] = (proven[q] -> proven[q] - 1 : 0);
+#endif
 			if
 			:: step[q] && since[q] < TTL -> since[q]++
 			:: else

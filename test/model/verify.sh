@@ -505,6 +505,9 @@ guard_full() {
 	holds guard-late-requests safety -DFAILOVERS=1 -DGHOSTS=1
 	holds guard-longer-leases safety -DFAILOVERS=1 -DTTL=3
 	holds guard-three safety -DN=3 -DFAILOVERS=1 -DTTL=1
+	holds guard-proof-flush safety -DPROOF -DN=3 -DFLUSHES=1 -DTTL=1
+	holds guard-proof-failover safety -DPROOF -DN=3 -DFAILOVERS=1 -DTTL=1
+	holds guard-proof-late safety -DPROOF -DRESTARTS=1
 }
 
 guard_deliberate() {
@@ -513,6 +516,8 @@ guard_deliberate() {
 	breaks guard-marker-with-run-id safety "$overlap" -DFAILOVERS=2 -DBREAK_RUNID
 	breaks guard-age-remembered safety "$overlap" -DFLUSHES=1 -DBREAK_CACHED
 	breaks guard-granted-by-the-check-alone safety "$overlap" -DFLUSHES=1 -DBREAK_CHECKALONE
+	breaks guard-proof-without-age safety "$overlap" -DPROOF -DN=3 -DFLUSHES=1 -DTTL=1 -DBREAK_GRANTAGE
+	breaks guard-proof-without-id safety "$overlap" -DPROOF -DN=3 -DFAILOVERS=1 -DTTL=1 -DBREAK_GRANTID
 }
 
 guard_known() {
