@@ -198,7 +198,8 @@ cover: redis ## the library's statement coverage by the root and integration tes
 	@$(GO) tool cover -func=../cover.out | tr -s '\t' ' ' | grep '^total:'
 
 bench: redis ## the whole benchmark, which rewrites the figures in the docs
-	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -readme ../README.md -plots ../docs/performance
+	cd ../bench && $(GO) run . -out . -report ../docs/performance.md -checklist ../docs/performance.md \
+		-readme ../README.md -plots ../docs/performance
 
 bench-topologies: redis ## the benchmark of quorums and clusters
 	cd ../bench && $(GO) run . -run '^(quorum|cluster)/' -merge -out . -report ../docs/performance.md
