@@ -17,24 +17,29 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
+func commitFenced(ctx context.Context, db *sql.DB, write func(*sql.Tx) error) error {
+	tx, err := db.BeginTx(context.WithoutCancel(ctx), nil) // a lost lock must not cancel the commit
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	tokens := fence.LockOf(ctx).Tokens()
+	for _, key := range slices.Sorted(maps.Keys(tokens)) { // a fixed order cannot deadlock
+		if err := fence.Check(ctx, tx, fence.PostgreSQL, key, tokens[key]); err != nil {
+			return err
+		}
+	}
+	if err := write(tx); err != nil {
+		return err
+	}
+	return tx.Commit()
+}
+
 // transfer commits move, unless a later holder of either account has written.
 func transfer(ctx context.Context, locks *redislock.LockManager, db *sql.DB, from, to string, move func(*sql.Tx) error) error {
 	moved := false
 	err := locks.DoAll(ctx, []string{from, to}, 10*time.Second, func(ctx context.Context) error {
-		tx, err := db.BeginTx(context.WithoutCancel(ctx), nil) // a lost lock must not cancel the commit
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback()
-		tokens := fence.LockOf(ctx).Tokens()
-		for _, key := range slices.Sorted(maps.Keys(tokens)) { // a fixed order cannot deadlock
-			if err := fence.Check(ctx, tx, fence.PostgreSQL, key, tokens[key]); err != nil {
-				return err
-			}
-		}
-		if err = move(tx); err == nil {
-			err = tx.Commit()
-		}
+		err := commitFenced(ctx, db, move)
 		moved = err == nil
 		return err
 	})
@@ -44,12 +49,12 @@ func transfer(ctx context.Context, locks *redislock.LockManager, db *sql.DB, fro
 	return err
 }
 
-func TestPageShowsTheTestedTransfer(t *testing.T) {
+func TestPageShowsTheTestedCheck(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/fencing.md")
 	require.NoError(t, err)
 	source, err := os.ReadFile("several_test.go")
 	require.NoError(t, err)
-	function := regexp.MustCompile(`(?ms)^// transfer .*?^}$`).Find(source)
+	function := regexp.MustCompile(`(?ms)^func commitFenced.*?^}$`).Find(source)
 	require.NotEmpty(t, function)
 	require.Contains(t, string(page), string(function))
 }

@@ -5,16 +5,19 @@ import (
 	"errors"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/redislocktest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
 // This file has the examples of docs/sessions.md, and tests its table.
 
+// transfer nests two locks, for the deadlock that the page describes.
 func transfer(ctx context.Context, m *redislock.LockManager, from, to string, move func() error) error {
 	wait := redislock.WithWaitTimeout(4 * time.Second) // two such waits leave a request of 30 s time for its work
 	return m.Do(ctx, from, time.Minute, func(ctx context.Context) error {
@@ -25,9 +28,13 @@ func transfer(ctx context.Context, m *redislock.LockManager, from, to string, mo
 }
 
 func credit(ctx context.Context, m *redislock.LockManager, account string, add func() error) error {
-	return m.Do(ctx, account, time.Minute, func(context.Context) error {
+	err := m.Do(ctx, account, time.Minute, func(context.Context) error {
 		return add()
 	}, redislock.WithReentry())
+	if errors.Is(err, redislock.ErrNotReleased) {
+		return nil // or an outer Do would report finished work as failed
+	}
+	return err
 }
 
 func importRows(ctx context.Context, m *redislock.LockManager, accounts []string, add func() error) error {
@@ -66,6 +73,14 @@ func TestExamplesOfSessions(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, importRows(ctx, m, []string{"anna", "ben", "anna"}, aSecond))
 		require.Equal(t, 2*time.Second, time.Since(began).Truncate(time.Second))
+	})
+}
+
+func TestFinishedImportIsNoFailureIfRedisGoesDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		err := importRows(t.Context(), locks.LockManager, []string{"anna"}, func() error { locks.Down(); return nil })
+		require.ErrorIs(t, err, redislock.ErrNotReleased)
 	})
 }
 
