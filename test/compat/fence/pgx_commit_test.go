@@ -38,7 +38,7 @@ func TestPgxReadmeProgramReportsAPaymentWhoseLockIsLostDuringCommit(t *testing.T
 		return err == nil
 	}, patience, 10*time.Millisecond)
 	locks := adaptertest.Manager(t, server.Client(nil))
-	info, err := locks.Inspect(ctx, "wallet:ann")
+	info, err := locks.Inspect(ctx, adaptertest.ReadmePrefix+"wallet:ann")
 	require.NoError(t, err)
 	require.NoError(t, locks.Break(ctx, info.Key, info.Holders[0].ID))
 	redistest.Await("context ended", 1, run)
@@ -58,5 +58,5 @@ func TestPgxReadmeProgramReleasesItsLockOnSIGTERM(t *testing.T) {
 	redistest.Await("works", 1, run)
 	run.Signal(syscall.SIGTERM)
 	require.ErrorContains(t, run.Wait(), "exit status 1", "nothing was paid")
-	require.Zero(t, server.Client(nil).Exists(ctx, "wallet:ann").Val())
+	require.Zero(t, server.Client(nil).Exists(ctx, adaptertest.ReadmePrefix+"wallet:ann").Val())
 }

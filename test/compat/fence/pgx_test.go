@@ -75,7 +75,7 @@ func TestPgxSharesItsRowsWithDatabaseSQL(t *testing.T) {
 }
 
 func TestPgxReadmeProgramPaysOnce(t *testing.T) {
-	const loseAfterCommit = `; if info, _ := locks.Inspect(ctx, "wallet:ann"); paid { locks.Break(ctx, info.Key, info.Holders[0].ID) }`
+	const loseAfterCommit = `; if info, _ := locks.Inspect(ctx, "wallet:ann"); paid { locks.Break(ctx, "wallet:ann", info.Holders[0].ID) }`
 	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", "paid = err == nil", "paid = err == nil"+loseAfterCommit)
 	log, server := newPgxLog(t), redistest.Start(t)
 	exec := func(statements string) {
@@ -88,7 +88,7 @@ func TestPgxReadmeProgramPaysOnce(t *testing.T) {
 		require.Equal(t, want, cents)
 	}
 	exec("CREATE TABLE wallets (id text, cents int); INSERT INTO wallets VALUES ('ann', 100)")
-	defer exec("DROP TABLE wallets; DELETE FROM fencing_tokens WHERE resource = 'wallet:ann'")
+	defer exec("DROP TABLE wallets; DELETE FROM fencing_tokens WHERE resource = 'shop:prod:locks:wallet:ann'")
 	database := "DATABASE_URL=" + log.pool.Config().ConnString()
 
 	runs := program.StartFive(server.Addr, "", database)
@@ -102,7 +102,7 @@ func TestPgxReadmeProgramPaysOnce(t *testing.T) {
 	require.Equal(t, 4, strings.Count(redistest.Output(runs...), "insufficient funds"), redistest.Output(runs...))
 	requireCents(20)
 
-	exec("UPDATE wallets SET cents = 100; UPDATE fencing_tokens SET token = 2 * token WHERE resource = 'wallet:ann'") // a later holder
+	exec("UPDATE wallets SET cents = 100; UPDATE fencing_tokens SET token = 2 * token WHERE resource = 'shop:prod:locks:wallet:ann'") // a later holder
 	require.ErrorContains(t, program.Start(server.Addr, "", database).Wait(), "stale fencing token")
 	requireCents(100)
 }

@@ -13,8 +13,9 @@ func TestCopiesOfScheduledAreEqual(t *testing.T) {
 		return read(t, filepath.Join("../../..", module, "internal/scheduled", name))
 	}
 	for name, modules := range map[string][]string{
-		"pause.go": {"adapters/gocron", "cmd/redislock"},
-		"run.go":   {"adapters/gocron"},
+		"pause.go":   {"adapters/gocron", "cmd/redislock"},
+		"foreign.go": {"adapters/gocron"},
+		"run.go":     {"adapters/gocron"},
 	} {
 		for _, module := range modules {
 			require.Equal(t, file("adapters/cron", name), file(module, name), "%s of %s", name, module)
