@@ -109,7 +109,7 @@ func WithPolling(interval time.Duration) Option {
 // round trip by the new holder. The idea comes from the WAIT command of Redis.
 //
 // It also keeps a replaced master from granting locks once its replicas have left it. But renewals do not wait, so in a
-// partition this option alone lets a holder keep its lock beside a new one. Keep n below the number of replicas, or a
+// partition this option alone lets a holder keep its lock beside a new one. Keep n one below the number of replicas. With all, a
 // promoted replica grants nothing until the old master is back: see
 // https://github.com/redislock/redislock/blob/main/docs/failover.md#two-masters.
 func WithReplicas(n int, timeout time.Duration) Option {
