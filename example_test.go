@@ -95,7 +95,7 @@ func ExampleLockManager_Do() {
 	err := manager.Do(context.Background(), "import", 10*time.Second, func(ctx context.Context) error {
 		// ctx is cancelled should the lock be lost.
 		fmt.Println("importing, fenced:", redislock.FromContext(ctx).Token() > 0)
-		return ctx.Err()
+		return nil
 	}, redislock.WithWaitTimeout(time.Second), redislock.WithAutoRenew(time.Hour))
 	fmt.Println(err)
 	// Output:
@@ -215,7 +215,7 @@ func ExampleSemaphore_Do() {
 	err := exports.Do(context.Background(), 2, time.Minute, func(ctx context.Context) error {
 		fmt.Println("exporting")
 		return nil
-	}, redislock.WithWaitTimeout(time.Second)) // a short wait leaves the caller time for the work
+	}, redislock.WithWaitTimeout(time.Second))
 	fmt.Println(err)
 	// Output:
 	// exporting
