@@ -81,7 +81,7 @@ func (p production) complaints(t *testing.T, code int, flags string) (all []stri
 	for line := range strings.Lines(out) {
 		var f finding
 		require.NoError(t, json.Unmarshal([]byte(line), &f))
-		if f.Level != good && slices.Contains([]string{"checklist", "replicas", "failover", "eviction"}, f.Check) {
+		if f.Level != good && slices.Contains([]string{"checklist", "replicas", "failover", "eviction", "restart guard"}, f.Check) {
 			all = append(all, fmt.Sprintf("%s %s %s", f.Level, f.Server, f.Text))
 		}
 	}
@@ -175,6 +175,19 @@ func TestDoctorAsksOneServerForNoReplicas(t *testing.T) {
 	require.Empty(t, production{flags: "-u " + string(s)}.complaints(t, 0, "--restart-guard 30s"))
 	says(t, findings(t, s, 0, "--restart-guard", "30s")["persistence"], good, "guard covers")
 	says(t, findings(t, s, codeUnhealthy, "--replicas", "1")["replicas"], bad, "0 online", "every acquisition fails")
+}
+
+func TestDoctorSendsOneServersPasswordToNoOther(t *testing.T) {
+	_, master, client := serve(t, "--repl-diskless-sync-delay", "0")
+	host, port, _ := strings.Cut(master.Addr, ":")
+	replica := redistest.Start(t, "--replicaof", host, port).Client(nil)
+	awaitReplicas(t, client, 1)
+	tell(t, client, rightUser)
+	all := production{flags: "-u redis://u:secret@" + master.Addr}.complaints(t, 0, "--restart-guard 30s")
+	require.Empty(t, replica.Do(t.Context(), "acl", "log").Val(), "it has refused a login")
+	names(t, all, warning, replica, "not checked .* --sentinel")
+	all = production{flags: "-u " + master.Addr}.complaints(t, 0, "--restart-guard 30s")
+	names(t, all, warning, replica, "min-replicas-to-write is 0")
 }
 
 func TestDoctorFindsQuorumNodesThatCannotRunTheGuard(t *testing.T) {

@@ -31,6 +31,8 @@ const (
 // visitWithin bounds all requests to one replica or sentinel.
 const visitWithin = 5 * time.Second
 
+var errPasswordWithheld = errors.New("without --sentinel, --cluster or TLS, the password is sent only to the URL's address")
+
 // A member is a server that takes part in a failover: a master, a replica or a sentinel.
 type member struct {
 	addr     string
@@ -141,7 +143,15 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	if o := t.server.failover; o != nil {
 		like.Username, like.Password = o.Username, o.Password
 	}
-	s.replicas = visit(ctx, like, slices.Sorted(slices.Values(known)), t.readReplica)
+	known = slices.Sorted(slices.Values(known))
+	if t.slots || t.server.failover != nil || like.Password == "" || like.TLSConfig != nil {
+		s.replicas = visit(ctx, like, known, t.readReplica)
+	} else {
+		// The client of one server trusts no other address. Behind a tunnel or NAT, these can lead to a stranger.
+		for _, addr := range known {
+			s.replicas = append(s.replicas, member{addr: addr, err: errPasswordWithheld})
+		}
+	}
 
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -59,6 +59,18 @@ func TestReadmeCrontabLetsAStoppedJobCleanUp(t *testing.T) {
 	require.True(t, free(t, client, "nightly-backup"))
 }
 
+func TestReadmeStepsLetAStoppedStepCleanUp(t *testing.T) {
+	s, _, _ := serve(t)
+	limit, call := crontab(t)
+	steps := inReadme(t, ".*`-c '(.*backup && upload)'`.*")[1]
+	steps = strings.NewReplacer("backup", `sh -c "$0"`, "upload", "echo upload").Replace(steps)
+	const backup = `trap 'sleep 1; echo clean; exit 0' TERM; echo begun; while :; do sleep 0.05; done` // longer than --grace
+	p := s.script(t, "exec "+limit+call+`sh -c "$0" "$1"`, steps, backup)
+	p.line()
+	p.signal(syscall.SIGALRM) // tells timeout that the time is up
+	require.Equal(t, "clean\n", p.output(124))
+}
+
 func TestOnlyAStepInsideTheCommandIsSkippedWithIt(t *testing.T) {
 	s, _, client := serve(t)
 	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())

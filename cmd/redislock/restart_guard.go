@@ -65,7 +65,11 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	age := time.Duration(now-since) * time.Millisecond
 	switch left := max(t.maxTTL-age, t.client.PTTL(ctx, pause).Val()); {
 	case err != nil || age < 0:
-		t.add(t.name, check, warning, "no manager has checked since the last restart, flush or failover: the next one begins the wait")
+		l := warning
+		if reply[2] == "" { // a new setup, or a cluster that locks no key in this slot
+			l = good
+		}
+		t.add(t.name, check, l, "no manager has checked since the last restart, flush or failover: the next one begins the wait")
 	case left > 0:
 		t.add(t.name, check, warning, "new locks are held back for another %v: Redis may have forgotten locks %v ago", left, age)
 	default:

@@ -16,7 +16,9 @@ import (
 func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	s, _, client := serve(t)
 	require.NotContains(t, findings(t, s, 0), "restart guard")
-	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], warning, "no manager has checked")
+	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], good, "no manager has checked")
+	require.NoError(t, client.Set(t.Context(), "redislock:history", "predecessor 1", 0).Err())
+	says(t, findings(t, s, 0)["restart guard"], warning, "no manager has checked")
 
 	waiter := s.start(t, "run", "--restart-guard", "1h", "key", "true")
 	eventually(t, func() bool { return strings.Contains(s.output(t, 0, "ls"), "restart guard") }, "the caller is shown as held back")
