@@ -200,3 +200,40 @@ func TestPanicInGinsLoginIsNoSuccess(t *testing.T) {
 		})
 	}
 }
+
+func TestGinsMiddlewareMayAnswerAnUnknownRoute(t *testing.T) {
+	addUsers(t)
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		g := must(newGin(locks.LockManager, locks.Client()))
+		g.Use(func(c *gin.Context) {
+			if c.Next(); c.Writer.Status() == http.StatusNotFound {
+				c.JSON(http.StatusNotFound, gin.H{"error": "not found"})
+			}
+		})
+		for _, r := range []request{{}, {noKey: true}} {
+			require.Equal(t, `{"error":"not found"}`, r.send(t, serve(t, g)).body)
+		}
+	})
+}
+
+// An error handler may write nothing for a cancelled request. The error would then be stored as a 200.
+func TestEchosErrorHandlerGetsALiveContext(t *testing.T) {
+	addUsers(t)
+	refuse := func(w http.ResponseWriter, r *http.Request) {
+		if r.Context().Err() == nil {
+			w.WriteHeader(http.StatusPaymentRequired)
+		}
+	}
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		e4, e5 := must(newEcho(locks.LockManager, locks.Client())), must(newEcho5(locks.LockManager, locks.Client()))
+		e4.HTTPErrorHandler = func(_ error, c echo4.Context) { refuse(c.Response(), c.Request()) }
+		e5.HTTPErrorHandler = func(c *echo5.Context, _ error) { refuse(c.Response(), c.Request()) }
+		e4.POST("/orders", func(echo4.Context) error { return io.EOF })
+		e5.POST("/orders", func(*echo5.Context) error { return io.EOF })
+		for name, e := range map[string]http.Handler{"echo4": e4, "echo5": e5} {
+			require.Equal(t, http.StatusPaymentRequired, request{key: name}.send(t, serve(t, e)).status, name)
+		}
+	})
+}

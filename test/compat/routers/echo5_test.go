@@ -1,6 +1,8 @@
 package routers
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/labstack/echo/v5"
@@ -17,8 +19,7 @@ func newEcho5(locks *redislock.LockManager, client redis.UniversalClient) (*echo
 		return nil, err
 	}
 	e := echo.New()
-	timeout := middleware.ContextTimeout(10 * time.Second)
-	e.Use(middleware.Recover(), middleware.Gzip(), timeout)
+	e.Use(middleware.Recover(), middleware.Gzip(), middleware.ContextTimeout(10*time.Second))
 	e.Use(func(next echo.HandlerFunc) echo.HandlerFunc {
 		return func(c *echo.Context) error {
 			r, ok := login(c.Request())
@@ -34,7 +35,10 @@ func newEcho5(locks *redislock.LockManager, client redis.UniversalClient) (*echo
 			c.Request().Pattern = c.Path()    // names the route in once's log
 			defer c.SetResponse(c.Response()) // or Recover's 500 would not reach the client
 			return echo.WrapMiddleware(once)(func(c *echo.Context) error {
-				err := timeout(next)(c) // again, as it turns the deadline's error into a 503
+				err := next(c)
+				if errors.Is(err, context.DeadlineExceeded) { // ContextTimeout would do this too late
+					err = echo.ErrServiceUnavailable.Wrap(err)
+				}
 				if err != nil {
 					e.HTTPErrorHandler(c, err) // Echo would write it after once has stored a 200
 				}

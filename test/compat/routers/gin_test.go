@@ -48,12 +48,14 @@ func newGin(locks *redislock.LockManager, client redis.UniversalClient) (*gin.En
 			c.Request, c.Writer = r, gin.CreateTestContextOnly(w, g).Writer // Gin has no other call that wraps a writer
 			c.Status(outer.Status())                                        // 404, if no route matches
 			c.Next()
+			if c.FullPath() == "" && c.Writer.Status() == http.StatusNotFound && !c.Writer.Written() {
+				c.String(http.StatusNotFound, "404 page not found") // Gin's own text would come too late
+			}
 			if c.Writer.Status() != http.StatusOK { // which is also the status of a handler that gave up
 				c.Writer.WriteHeaderNow()
 			}
 		})).ServeHTTP(outer, c.Request)
 		c.Abort() // after a replay, the handler must not run
 	})
-	g.NoRoute(func(c *gin.Context) { c.String(http.StatusNotFound, "404 page not found") }) // Gin's own text would come too late
 	return g, nil
 }
