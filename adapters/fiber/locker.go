@@ -27,7 +27,7 @@ const maxRelease = time.Second
 // A refused request waits maxLogWait for its log record. While maxLogging records are being written, others are dropped.
 const (
 	maxLogWait = 50 * time.Millisecond
-	maxLogging = 16
+	maxLogging = 1000 // an outage refuses many requests at once, and a healthy log is to get them all
 )
 
 // New returns a Locker for the Config of [idempotency.New]. All instances need managers on the same Redis with the same

@@ -160,30 +160,44 @@ func TestSilentRedisDoesNotHoldBackAFinishedResponse(t *testing.T) {
 	})
 }
 
-// A slowLogger takes a minute for each error.
+// A slowLogger takes a while for each error.
 type slowLogger struct {
 	log.AllLogger[*stdlog.Logger]
+	takes time.Duration
 	calls atomic.Int32
 }
 
-func (l *slowLogger) Errorf(string, ...any) { l.calls.Add(1); time.Sleep(time.Minute) }
+func (l *slowLogger) Errorf(string, ...any) { l.calls.Add(1); time.Sleep(l.takes) }
 
-func TestStalledLogHoldsUpNoRefusal(t *testing.T) {
-	slow := &slowLogger{AllLogger: log.DefaultLogger[*stdlog.Logger]()}
-	log.SetLogger[*stdlog.Logger](slow)
-	defer log.SetLogger(slow.AllLogger)
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		locker := fiberlock.New(locks.LockManager, time.Second)
-		require.NoError(t, locks.Close())
-		for round := 1; round <= 2; round++ {
-			began := time.Now()
-			for range 100 {
-				require.ErrorIs(t, locker.Lock("key"), fiber.ErrServiceUnavailable)
-			}
-			require.Less(t, time.Since(began), time.Second)
-			require.EqualValues(t, 16*round, slow.calls.Load())
-			time.Sleep(time.Minute)
-		}
-	})
+func TestBurstOfRefusalsIsLoggedWithinBounds(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes            time.Duration
+		refusals, logged int
+	}{
+		"a healthy log": {time.Millisecond, 500, 500},
+		"a stalled log": {time.Minute, 1100, 1000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			slow := &slowLogger{AllLogger: log.DefaultLogger[*stdlog.Logger](), takes: c.takes}
+			log.SetLogger[*stdlog.Logger](slow)
+			defer log.SetLogger(slow.AllLogger)
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				locker := fiberlock.New(locks.LockManager, time.Second)
+				require.NoError(t, locks.Close())
+				for round := 1; round <= 2; round++ {
+					began, refusals := time.Now(), make(chan error, c.refusals)
+					for range c.refusals {
+						go func() { refusals <- locker.Lock("key") }()
+					}
+					for range c.refusals {
+						require.ErrorIs(t, <-refusals, fiber.ErrServiceUnavailable)
+					}
+					require.Equal(t, min(c.takes, 50*time.Millisecond), time.Since(began))
+					time.Sleep(time.Minute)
+					require.EqualValues(t, c.logged*round, slow.calls.Load())
+				}
+			})
+		})
+	}
 }
