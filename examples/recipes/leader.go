@@ -30,7 +30,6 @@ func watch(ctx context.Context, locks *redislock.LockManager, every time.Duratio
 		for term.Err() == nil {
 			switch err := poll(term); {
 			case errors.Is(err, fence.ErrStale):
-				slog.Error("resigning, to get a new token", "err", err)
 				select {
 				case <-shortestTerm: // the next leader polls at once, and may be refused too
 				case <-term.Done():
@@ -52,5 +51,6 @@ func watch(ctx context.Context, locks *redislock.LockManager, every time.Duratio
 		if !errors.Is(err, fence.ErrStale) {
 			return err
 		}
+		slog.Error("resigned, to get a new token", "err", err)
 	}
 }

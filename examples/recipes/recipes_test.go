@@ -294,6 +294,17 @@ func TestPollerWhoseTokenBecomesStaleMissesNoPoll(t *testing.T) {
 	})
 }
 
+func TestStalledLogKeepsNoPollerFromResigning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		blocked := adaptertest.StallDefaultLog(t, "resign")
+		locks := redislocktest.New(t)
+		startPoller(t.Context(), locks.LockManager, func(context.Context) error { return fence.ErrStale })
+		time.Sleep(62 * time.Second)
+		require.Equal(t, int32(1), blocked.Load())
+		require.Zero(t, locks.Stats().Held)
+	})
+}
+
 // ledger is a bank that takes a while to answer.
 type ledger map[string]int
 
