@@ -3,6 +3,9 @@ package asynqlock_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"log/slog"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -288,5 +291,29 @@ func TestStalledLogHoldsUpNoTask(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		require.EqualValues(t, 3, export.done.Load())
 		require.EqualValues(t, 1, blocked.Load())
+	})
+}
+
+func TestPanicOfTheLoggerDoesNotEndTheProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		adaptertest.DefaultTranscript(t) // restores the default logger
+		var panics atomic.Int32
+		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if strings.HasPrefix(a.Value.String(), "asynqlock:") {
+				panics.Add(1)
+				panic("a faulty logger")
+			}
+			return a
+		}})))
+		tasks, locks := redislocktest.New(t), redislocktest.New(t)
+		var export busy
+		locks.Down()
+		serveApart(t, tasks.Client(), locks.LockManager, 1, export.takes(0))
+		enqueue(t, tasks, "export", 1, asynq.MaxRetry(0))
+		time.Sleep(30 * time.Second)
+		locks.Up()
+		time.Sleep(30 * time.Second)
+		require.EqualValues(t, 1, export.done.Load())
+		require.Greater(t, panics.Load(), int32(1), "later warnings still reach the logger")
 	})
 }

@@ -16,6 +16,7 @@ func (l *retryLog) warn(ctx context.Context, message string, cause error) {
 	}
 	go func() {
 		defer l.writing.Store(false)
+		defer func() { _ = recover() }() // in this goroutine, a logger's panic would end the process
 		slog.WarnContext(ctx, message, "cause", cause)
 	}()
 }

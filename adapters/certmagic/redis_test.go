@@ -3,6 +3,10 @@ package certmagiclock_test
 import (
 	"context"
 	"errors"
+	"io"
+	"log/slog"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,6 +55,27 @@ func TestStalledLogHoldsUpNoCertificate(t *testing.T) {
 		require.Len(t, outcome, 1)
 		require.NoError(t, <-outcome)
 		require.EqualValues(t, 1, blocked.Load())
+	})
+}
+
+func TestPanicOfTheLoggerDoesNotEndTheProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		adaptertest.DefaultTranscript(t) // restores the default logger
+		var panics atomic.Int32
+		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if strings.HasPrefix(a.Value.String(), "certmagiclock:") {
+				panics.Add(1)
+				panic("a faulty logger")
+			}
+			return a
+		}})))
+		locks := redislocktest.New(t)
+		locks.Down()
+		outcome := obtain(t, t.TempDir(), locks.LockManager, &authority{meanwhile: takes(0)})
+		time.Sleep(time.Minute)
+		locks.Up()
+		require.NoError(t, <-outcome)
+		require.Greater(t, panics.Load(), int32(1), "later warnings still reach the logger")
 	})
 }
 

@@ -64,11 +64,16 @@ func (s *store) wrap(u handler.Upload, id string) handler.Upload {
 	}
 	for _, extension := range []any{s.composer.Terminater, s.composer.Concater, s.composer.LengthDeferrer, s.composer.ContentServer} {
 		if _, wrapped := extension.(*store); extension != nil && !wrapped {
-			s.warning.Do(func() { go slog.Warn(unchecked) }) // the request holds a lock, and the log may have stalled
+			s.warning.Do(func() { go warnUnchecked() }) // the request holds a lock, and the log may have stalled
 			return u
 		}
 	}
 	return &upload{Upload: u, store: s, id: id}
+}
+
+func warnUnchecked() {
+	defer func() { _ = recover() }() // in this goroutine, a logger's panic would end the process
+	slog.Warn(unchecked)
 }
 
 func unwrap(u handler.Upload) handler.Upload {

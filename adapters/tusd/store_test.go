@@ -3,9 +3,11 @@ package tusdlock_test
 import (
 	"context"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -232,17 +234,38 @@ func TestExtensionsOfTheStoreWorkInAnyOrderOfRegistration(t *testing.T) {
 func TestStalledLogHoldsUpNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		blocked := adaptertest.StallDefaultLog(t, "tusdlock:")
-		composer, store := handler.NewStoreComposer(), filestore.New(t.TempDir())
-		store.UseIn(composer)
-		tusdlock.New(redislocktest.New(t).LockManager).UseIn(composer)
-		composer.UseTerminater(store) // too late, so the first request warns
-		h, err := serveWith(composer)
-		require.NoError(t, err)
-		answers := instance{h}.inBackground(request("POST", "http://tusd/files/", nil, "Upload-Length", "10"))
-		time.Sleep(time.Minute)
-		require.Len(t, answers, 1)
+		requireAnswerDespiteAWarning(t)
 		require.EqualValues(t, 1, blocked.Load())
 	})
+}
+
+func TestPanicOfTheLoggerDoesNotEndTheProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		adaptertest.DefaultTranscript(t) // restores the default logger
+		var panics atomic.Int32
+		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if strings.HasPrefix(a.Value.String(), "tusdlock:") {
+				panics.Add(1)
+				panic("a faulty logger")
+			}
+			return a
+		}})))
+		requireAnswerDespiteAWarning(t)
+		require.EqualValues(t, 1, panics.Load())
+	})
+}
+
+func requireAnswerDespiteAWarning(t *testing.T) {
+	t.Helper()
+	composer, store := handler.NewStoreComposer(), filestore.New(t.TempDir())
+	store.UseIn(composer)
+	tusdlock.New(redislocktest.New(t).LockManager).UseIn(composer)
+	composer.UseTerminater(store) // too late, so the first request warns
+	h, err := serveWith(composer)
+	require.NoError(t, err)
+	answers := instance{h}.inBackground(request("POST", "http://tusd/files/", nil, "Upload-Length", "10"))
+	time.Sleep(time.Minute)
+	require.Len(t, answers, 1)
 }
 
 // A renamingStore extends the ID that a hook has chosen, as the store for S3 does.
