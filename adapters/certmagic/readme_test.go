@@ -65,3 +65,13 @@ func TestReadmeProgramFailsIfItCutsAnAttemptShort(t *testing.T) {
 	run.Signal(syscall.SIGTERM)
 	require.ErrorContains(t, run.Wait(), "exit status 1")
 }
+
+func TestReadmeProgramSucceedsIfOnlyAReleaseFails(t *testing.T) {
+	t.Parallel()
+	const stopRedis = "redis.NewClient(&redis.Options{Addr: redisAddr(), MaxRetries: -1}).ShutdownNoSave(context.Background())"
+	run := buildReadme(t, stopRedis, "20*time.Second", "time.Millisecond").Start(redistest.Start(t).Addr, "")
+	redistest.Await("obtained: <nil>", 1, run)
+	run.Signal(syscall.SIGTERM)
+	require.NoError(t, run.Wait())
+	require.Contains(t, redistest.Output(run), "releases that Redis has not confirmed")
+}
