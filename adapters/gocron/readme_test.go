@@ -41,3 +41,12 @@ func TestReadmeProgramFailsIfItCutsAJobShort(t *testing.T) {
 	run.Signal(syscall.SIGTERM)
 	require.ErrorContains(t, run.Wait(), "exit status 1")
 }
+
+func TestReadmeProgramLogsAJobThatStopsEarly(t *testing.T) {
+	t.Parallel()
+	run := redistest.BuildReadme(t, "README.md", `"* * * * *", false`, `"* * * * * *", true`,
+		"defer cancel()", `defer cancel(); log.Print("works"); <-ctx.Done()`).Start(redistest.Start(t).Addr, "")
+	redistest.Await("works", 1, run)
+	run.Signal(syscall.SIGTERM)
+	redistest.Await("report failed: context canceled", 1, run)
+}
