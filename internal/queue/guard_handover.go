@@ -26,12 +26,36 @@ func (t *ticket) markerForRelease() string {
 
 // isProven reports whether a grant shows that every forgotten lease had ended when it was made (G22).
 //
-// The marker must be the one that this manager's own last check found. A message can arrive after the manager has seen a
-// later loss, or come from another master than the one that gets its requests. And only a check refuses a proxy.
+// The marker must be the one that this manager's last acquire in the slot found: a message can arrive after the manager has
+// seen a later loss or another master, and only a check of its own refuses a proxy.
 func (sl *slot) isProven(g protocol.Grant) bool {
 	be := sl.backend
 	isKnownMarker := markerTime(g.Server, g.MarkerAge).Equal(sl.markedAt) && !be.shardOf(sl).proxied
 	return isKnownMarker && be.pauseLeft(g.MarkerAge) <= 0
+}
+
+// maxGrantDelay is how much more than a round trip a grant message may take, and still need no confirmation.
+const maxGrantDelay = 10 * time.Millisecond
+
+// isPrompt reports whether a grant message has arrived without a stall. During a stall, Redis may have lost the key and
+// given it to a program without the guard.
+func (s *shard) isPrompt(g protocol.Grant, now time.Time) bool {
+	return s.Clock.Known() && (s.Clock.Estimate(now)-g.Server).Abs() <= s.RTT().Estimate()+maxGrantDelay
+}
+
+// detectSentinelMove precedes a grant message with the marker's age. After SENTINEL FAILOVER, the old master can send one
+// when the client has moved on, but the next poll of the MoveDetector is not due yet. It is called without the mutex.
+func (be *Backend) detectSentinelMove() {
+	if !be.clientKind.sentinel {
+		return
+	}
+	be.Mu.LockFirst()
+	defer be.Mu.UnlockAndRun()
+	be.moves.Detect(func(moved bool) {
+		if moved {
+			be.probeMovedSlots(moved)
+		}
+	})
 }
 
 // markerTime returns when a marker was written, given its age at a time of the server's clock.

@@ -19,6 +19,9 @@ func (*releases) maxArgs(o *op) int {
 	if o.release == releaseFree { // its part of a call of free.lua
 		return 3
 	}
+	if o.ticket.backend().guarded() { // the marker
+		return 15
+	}
 	return 14
 }
 

@@ -206,6 +206,7 @@ func (e *events) onGrantChannel(channel, message string) {
 	case "share":
 		e.onGrantMessage(protocol.DecodeShares(rest))
 	case "aged":
+		e.s.backend.detectSentinelMove()
 		g, err := protocol.DecodeAgedGrant(rest)
 		e.onGrantMessage([]protocol.Grant{g}, err)
 	default:

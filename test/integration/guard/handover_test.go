@@ -151,6 +151,43 @@ func TestGrantFromBeforeAKnownLossIsHeldBack(t *testing.T) {
 	})
 }
 
+func TestGrantThatStalledThroughAFlushIsHeldBack(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		holder := harness.Acquire(t, s.Another(t).Manager, "key", maxTTL)
+		waiter := s.Manager.Lock(ctx, "key", maxTTL)
+		synctest.Wait()
+		deliver := s.holdGrant()
+		require.NoError(t, holder.Unlock())
+		lost := s.flush()
+		time.Sleep(15 * time.Millisecond) // less than the waiter's first recheck
+		deliver()
+		s.requireHeldBack(waiter, lost, maxTTL)
+	})
+}
+
+// The holder's client has not heard of the failover, and the old master still takes its release.
+func TestOldMastersGrantIsHeldBackOnceTheClientHasMoved(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
+	s := redistest.StartSentinels(t, 1, 1)
+	old, following := redis.NewClient(&redis.Options{Addr: s.Master.Addr}), s.Client(nil)
+	t.Cleanup(func() { old.Close() })
+	holder := harness.Acquire(t, pastThePause(t, old, protocol.HistoryKey), "key", time.Hour)
+	waiter := harness.NewManager(t, following, longGuard...).Lock(ctx, "key", time.Hour)
+	harness.AwaitWaiters(t, following, "key", 1)
+	sentinel := redis.NewSentinelClient(&redis.Options{Addr: s.Addrs()[0]})
+	defer sentinel.Close()
+	harness.Eventually(t, "the failover begins", func() bool { return sentinel.Failover(ctx, s.Name).Err() == nil })
+	oldID := old.InfoMap(ctx, "server").Item("Server", "run_id")
+	harness.Eventually(t, "the client has moved", func() bool {
+		id := following.InfoMap(ctx, "server").Item("Server", "run_id")
+		return id != "" && id != oldID
+	})
+	time.Sleep(20 * time.Millisecond) // go-redis closes one pool after the other
+	_ = holder.Unlock()               // on a busy machine, the old master may be a replica by now
+	require.Never(t, func() bool { return waiter.Token() != 0 }, 300*time.Millisecond, 10*time.Millisecond)
+}
+
 // holdGrant holds up the grant message that has the marker's age.
 func (s *site) holdGrant() (deliver func()) {
 	held := make(chan []string, 1)
