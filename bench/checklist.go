@@ -110,15 +110,8 @@ func measuresChecklist(scenario string) bool {
 // checklist returns the table that docs/performance.md shows.
 func (r *results) checklist() string {
 	d := r.document()
-	var rows [][]string
-	for _, f := range checklistFigures {
-		best := d.samples.leastPeer(f.scenario, f.figure)
-		if f.figure == "pairs/s" {
-			best = d.samples.bestPeer(f.scenario)
-		}
-		rows = d.appendRow(rows, f.text, f.scenario, []string{redislockPeer.name, guardPeer.name, replicasPeer.name, best}, median(f.figure, f.unit))
-	}
-	d.table([]string{nameOfWay(readmeService), "defaults", "guard", "guard and `WithReplicas`", "best other library"}, rows)
+	libraries := append(slices.Clip(inReadme), replicasPeer.name)
+	d.table(append([]string{nameOfWay(readmeService)}, libraries...), d.figureRows(libraries, checklistFigures))
 	d.text("%s Redis %s, %d cores (%s).", r.course(), r.Redis, r.CPUs, r.CPU)
 	return d.String()
 }

@@ -47,13 +47,15 @@ var faults = []headlineFigure{
 // inService are the columns of a service's tables.
 var inService = []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.name, bsmPeer.name, rueidislockPeer.name}
 
+// inReadme has the guard beside the defaults.
+var inReadme = slices.Insert(slices.Clone(inService), 1, guardPeer.name)
+
 // readme returns the table that the project's README shows.
 func (r *results) readme() string {
 	d := r.document()
-	d.text("A service gets %s requests a second, with %g ms added to each round trip (%d cores shared with Redis).\n%s",
+	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s",
 		thousands(lightRate), millis(near), r.CPUs, theService)
-	libraries := slices.Insert(slices.Clone(inService), 1, guardPeer.name)
-	d.table(append([]string{""}, libraries...), d.figureRows(libraries, []headlineFigure{
+	d.table(append([]string{""}, inReadme...), d.figureRows(inReadme, []headlineFigure{
 		{readmeService, waitFigure("hot", 99), "wait for a hot key, 99th percentile, ms", 1000},
 		{readmeService, waitFigure("free", 50), "wait for a free key, median, ms", 1000},
 	}))
