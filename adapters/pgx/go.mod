@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270102033726-316e40aad070
+	github.com/redislock/redislock v0.0.0-20270102100615-4daf62d97322
 )
 
 require (

@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270102033726-316e40aad070
+	github.com/redislock/redislock v0.0.0-20270102100615-4daf62d97322
 	github.com/redislock/redislock/ui v0.0.0-20270102033729-a5df8acdd3db
 )
 
