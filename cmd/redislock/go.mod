@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270102100615-4daf62d97322
-	github.com/redislock/redislock/ui v0.0.0-20270102033729-a5df8acdd3db
+	github.com/redislock/redislock/ui v0.0.0-20270102100816-f5a29d570d0b
 )
 
 require (
