@@ -90,6 +90,7 @@ func TestNoScriptNeedsAnUndocumentedPermission(t *testing.T) {
 		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "erase.lua": {"+hget"}, "inspect.lua": {"+hgetall", "+zrangebyscore"},
 		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"}, "history.lua": {"+info"},
 		"limit.lua": {"+persist"}, "sharing.lua": {"+zrangebyscore", "+info"},
+		"grant.lua": {"+info"}, // only for a holder with the restart guard
 	}
 	page, err := os.ReadFile("../../../docs/redis.md")
 	require.NoError(t, err)
