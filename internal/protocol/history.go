@@ -27,18 +27,11 @@ func (c History) Append(args []any, have *Loaded) []any {
 func (c History) Args() []any { return c.appendArgs(nil) }
 
 func (c History) appendArgs(args []any) []any {
-	return append(args, 3, c.Marker(), c.inSlot(ProbeKey), c.inSlot(PauseKey), c.Guard.Milliseconds())
+	return append(args, 3, c.Marker(), inSlot(ProbeKey, c.Tag), inSlot(PauseKey, c.Tag), c.Guard.Milliseconds())
 }
 
 // Marker returns the key of the marker.
-func (c History) Marker() string { return c.inSlot(HistoryKey) }
-
-func (c History) inSlot(key string) string {
-	if c.Tag == "" {
-		return key
-	}
-	return key + ":{" + c.Tag + "}"
-}
+func (c History) Marker() string { return inSlot(HistoryKey, c.Tag) }
 
 // A HistoryReply is the reply of history.lua.
 type HistoryReply struct {

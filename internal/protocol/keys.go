@@ -191,11 +191,17 @@ var slotTags = sync.OnceValue(func() *[Slots]uint32 {
 // SharedNames returns the names that the keys of a slot share: the key of the fence, the prefix of grant channels, and
 // a key that never exists. tag hashes to the slot; without a cluster it is empty.
 func SharedNames(tag string) (fence, grants, probe string) {
-	fence, grants, probe = FenceKey, GrantChannel, ProbeKey
+	grants = GrantChannel
 	if tag != "" {
-		fence += ":{" + tag + "}"
 		grants += "{" + tag + "}:"
-		probe += ":{" + tag + "}"
 	}
-	return fence, grants, probe
+	return inSlot(FenceKey, tag), grants, inSlot(ProbeKey, tag)
+}
+
+// inSlot returns the name of a key that a cluster has once for each slot. tag is as for SharedNames.
+func inSlot(key, tag string) string {
+	if tag == "" {
+		return key
+	}
+	return key + ":{" + tag + "}"
 }
