@@ -147,10 +147,12 @@ func (t trial) rights(ctx context.Context) {
 	needed := t.neededRights()
 	_, leading, listing := rightsFor(t.scratch)
 	lacks := func(rights ...right) ([]string, error) { return lacking(ctx, t.node, rights...) }
-	if missing, _ := lacks(t.rightToKey()); missing != nil && t.prefix+t.key == doctorKey {
-		t.mu.Lock()
-		t.keyDenied = true
-		t.mu.Unlock()
+	if t.prefix+t.key == doctorKey { // any other key is among the needed rights
+		if missing, _ := lacks(t.rightToKey()); missing != nil {
+			t.mu.Lock()
+			t.keyDenied = true
+			t.mu.Unlock()
+		}
 	}
 	const check = "rights"
 	unknown := t.unknownCommands(ctx, needed)
