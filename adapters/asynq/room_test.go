@@ -3,9 +3,6 @@ package asynqlock_test
 import (
 	"context"
 	"fmt"
-	"io"
-	"log/slog"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -296,15 +293,7 @@ func TestStalledLogHoldsUpNoTask(t *testing.T) {
 
 func TestPanicOfTheLoggerDoesNotEndTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		adaptertest.DefaultTranscript(t) // restores the default logger
-		var panics atomic.Int32
-		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if strings.HasPrefix(a.Value.String(), "asynqlock:") {
-				panics.Add(1)
-				panic("a faulty logger")
-			}
-			return a
-		}})))
+		panics := adaptertest.PanicInDefaultLog(t, "asynqlock:")
 		tasks, locks := redislocktest.New(t), redislocktest.New(t)
 		var export busy
 		locks.Down()

@@ -3,10 +3,6 @@ package certmagiclock_test
 import (
 	"context"
 	"errors"
-	"io"
-	"log/slog"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,15 +56,7 @@ func TestStalledLogHoldsUpNoCertificate(t *testing.T) {
 
 func TestPanicOfTheLoggerDoesNotEndTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		adaptertest.DefaultTranscript(t) // restores the default logger
-		var panics atomic.Int32
-		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if strings.HasPrefix(a.Value.String(), "certmagiclock:") {
-				panics.Add(1)
-				panic("a faulty logger")
-			}
-			return a
-		}})))
+		panics := adaptertest.PanicInDefaultLog(t, "certmagiclock:")
 		locks := redislocktest.New(t)
 		locks.Down()
 		outcome := obtain(t, t.TempDir(), locks.LockManager, &authority{meanwhile: takes(0)})

@@ -3,11 +3,9 @@ package tusdlock_test
 import (
 	"context"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -241,15 +239,7 @@ func TestStalledLogHoldsUpNoRequest(t *testing.T) {
 
 func TestPanicOfTheLoggerDoesNotEndTheProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		adaptertest.DefaultTranscript(t) // restores the default logger
-		var panics atomic.Int32
-		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if strings.HasPrefix(a.Value.String(), "tusdlock:") {
-				panics.Add(1)
-				panic("a faulty logger")
-			}
-			return a
-		}})))
+		panics := adaptertest.PanicInDefaultLog(t, "tusdlock:")
 		requireAnswerDespiteAWarning(t)
 		require.EqualValues(t, 1, panics.Load())
 	})
