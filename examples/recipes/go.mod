@@ -6,7 +6,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20270102100615-4daf62d97322
+	github.com/redislock/redislock v0.0.0-20270102104835-4d85e2b9f033
 	github.com/stretchr/testify v1.12.1
 	modernc.org/sqlite v1.59.0
 )
