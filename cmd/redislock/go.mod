@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270102104835-4d85e2b9f033
-	github.com/redislock/redislock/ui v0.0.0-20270102100816-f5a29d570d0b
+	github.com/redislock/redislock/ui v0.0.0-20270102104837-bc0b1e57e10b
 )
 
 require (
