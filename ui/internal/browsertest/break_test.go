@@ -32,6 +32,7 @@ func TestBreakBehindBasicAuthentication(t *testing.T) {
 		lock := s.hold("billing", "order:42")
 		s.do(chromedp.Navigate(url + "/admin/locks/"))
 		s.choose("order:42")
+		s.shows(chosen, fmt.Sprintf("token %d", lock.Token())) // for up to a second, the page shows the previous holder
 		s.submitBreak("not the token")
 		s.shows(failure, "wrong token")
 		s.click("#keep")
