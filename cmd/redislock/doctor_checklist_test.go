@@ -190,6 +190,30 @@ func TestDoctorSendsOneServersPasswordToNoOther(t *testing.T) {
 	names(t, all, warning, replica, "min-replicas-to-write is 0")
 }
 
+func TestDoctorSendsAClustersPasswordOnlyToItsNodes(t *testing.T) {
+	t.Parallel()
+	p := clusterProduction(t, 2)
+	tell(t, p.master, "acl setuser u -cluster|nodes")
+	tell(t, p.replica, "acl setuser u -wait")
+	tell(t, p.master, "config set repl-ping-replica-period 1") // the slot map omits a replica that has received nothing
+	eventually(t, func() bool {
+		return strings.Contains(fmt.Sprint(p.master.ClusterSlots(t.Context()).Val()), p.replicaProcess.Addr)
+	}, "the replica is in the slot map")
+	names(t, p.complaints(t, 0, "--restart-guard 30s"), warning, p.replica, `lacks \+wait`)
+
+	// An imitation of NAT: the address in the master's INFO leads to another server.
+	stranger := redistest.Start(t).Client(nil)
+	_, port, _ := strings.Cut(stranger.Options().Addr, ":")
+	tell(t, p.replica, "config set replica-announce-port "+port)
+	tell(t, p.replica, "client kill type master")
+	eventually(t, func() bool {
+		return strings.Contains(p.master.Info(t.Context(), "replication").Val(), "port="+port+",state=online")
+	}, "the replica is back")
+	all := p.complaints(t, 0, "--restart-guard 30s")
+	require.Empty(t, stranger.Do(t.Context(), "acl", "log").Val(), "it has refused a login")
+	names(t, all, warning, stranger, `not checked .* \+cluster\|nodes`)
+}
+
 func TestDoctorFindsQuorumNodesThatCannotRunTheGuard(t *testing.T) {
 	t.Parallel()
 	flags := []string{"--restart-guard", "30s", "--quorum"}

@@ -31,7 +31,7 @@ const (
 // visitWithin bounds all requests to one replica or sentinel.
 const visitWithin = 5 * time.Second
 
-var errPasswordWithheld = errors.New("without --sentinel, --cluster or TLS, the password is sent only to the URL's address")
+var errPasswordWithheld = errors.New("only INFO names this address, so it gets no password: use --sentinel, --cluster with +cluster|nodes, or TLS")
 
 // A member is a server that takes part in a failover: a master, a replica or a sentinel.
 type member struct {
@@ -132,8 +132,10 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	s.waitErr = t.node.Do(ctx, mayWait.args...).Err()
 
 	known := t.watched
+	var inCluster []string
 	if t.slots {
 		known = replicasInCluster(t.node.ClusterNodes(ctx).Val())
+		inCluster = append(nodesOf(t.node.ClusterSlots(ctx).Val()), known...)
 	}
 	var connected []string
 	if connected, s.online = replicasInInfo(info); len(connected) > len(known) {
@@ -143,15 +145,17 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	if o := t.server.failover; o != nil {
 		like.Username, like.Password = o.Username, o.Password
 	}
-	known = slices.Sorted(slices.Values(known))
-	if t.slots || t.server.failover != nil || like.Password == "" || like.TLSConfig != nil {
-		s.replicas = visit(ctx, like, known, t.readReplica)
-	} else {
-		// The client of one server trusts no other address. Behind a tunnel or NAT, these can lead to a stranger.
-		for _, addr := range known {
+	// Behind a tunnel or NAT, an address from INFO can lead to a stranger. Only Sentinel sends its clients there too.
+	trustsInfo := t.server.failover != nil || like.Password == "" || like.TLSConfig != nil
+	var trusted []string
+	for _, addr := range slices.Sorted(slices.Values(known)) {
+		if trustsInfo || slices.Contains(inCluster, addr) {
+			trusted = append(trusted, addr)
+		} else {
 			s.replicas = append(s.replicas, member{addr: addr, err: errPasswordWithheld})
 		}
 	}
+	s.replicas = append(s.replicas, visit(ctx, like, trusted, t.readReplica)...)
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -228,4 +232,14 @@ func replicasInCluster(nodes string) (addrs []string) {
 		}
 	}
 	return byMaster[self]
+}
+
+// nodesOf returns the addresses in a reply to CLUSTER SLOTS, which every client of a cluster may send.
+func nodesOf(slots []redis.ClusterSlot) (addrs []string) {
+	for _, slot := range slots {
+		for _, node := range slot.Nodes {
+			addrs = append(addrs, node.Addr)
+		}
+	}
+	return addrs
 }
