@@ -169,7 +169,7 @@ func TestGrantThatStalledThroughAFlushIsHeldBack(t *testing.T) {
 func TestOldMastersGrantIsHeldBackOnceTheClientHasMoved(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	s := redistest.StartSentinels(t, 1, 1)
+	s := patientSentinel(t)
 	old, following := redis.NewClient(&redis.Options{Addr: s.Master.Addr}), s.Client(nil)
 	t.Cleanup(func() { old.Close() })
 	holder := harness.Acquire(t, pastThePause(t, old, protocol.HistoryKey), "key", time.Hour)
@@ -186,6 +186,14 @@ func TestOldMastersGrantIsHeldBackOnceTheClientHasMoved(t *testing.T) {
 	time.Sleep(20 * time.Millisecond) // go-redis closes one pool after the other
 	_ = holder.Unlock()               // on a busy machine, the old master may be a replica by now
 	require.Never(t, func() bool { return waiter.Token() != 0 }, 300*time.Millisecond, 10*time.Millisecond)
+}
+
+// patientSentinel starts a sentinel that neither begins a failover nor aborts one because a busy machine stalls a server.
+func patientSentinel(t *testing.T) *redistest.Sentinels {
+	s := redistest.StartSentinels(t, 1, 1)
+	sentinel := s.Node(s.Sentinels.Sentinels[0])
+	require.NoError(t, sentinel.Do(ctx, "sentinel", "set", s.Name, "down-after-milliseconds", 60000, "failover-timeout", 60000).Err())
+	return s
 }
 
 // holdGrant holds up the grant message that has the marker's age.
@@ -227,7 +235,7 @@ func TestHandoverNeedsNoConfirmationOnRealServers(t *testing.T) {
 		requireUnconfirmedHandover(t, redistest.Start(t).Client(nil), protocol.HistoryKey)
 	})
 	t.Run("Sentinel", func(t *testing.T) {
-		requireUnconfirmedHandover(t, redistest.StartSentinels(t, 1, 1).Client(nil), protocol.HistoryKey)
+		requireUnconfirmedHandover(t, patientSentinel(t).Client(nil), protocol.HistoryKey)
 	})
 	t.Run("cluster", func(t *testing.T) {
 		client := redistest.StartCluster(t, 1, 0).Client(nil)
