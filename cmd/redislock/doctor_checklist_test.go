@@ -197,6 +197,7 @@ func TestDoctorSendsAClustersPasswordOnlyToItsNodes(t *testing.T) {
 	tell(t, p.replica, "acl setuser u -wait")
 	tell(t, p.master, "config set repl-ping-replica-period 1") // the slot map omits a replica that has received nothing
 	eventually(t, func() bool {
+		//lint:ignore SA1019 doctor reads the reply of this command
 		return strings.Contains(fmt.Sprint(p.master.ClusterSlots(t.Context()).Val()), p.replicaProcess.Addr)
 	}, "the replica is in the slot map")
 	names(t, p.complaints(t, 0, "--restart-guard 30s"), warning, p.replica, `lacks \+wait`)

@@ -135,6 +135,7 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	var inCluster []string
 	if t.slots {
 		known = replicasInCluster(t.node.ClusterNodes(ctx).Val())
+		//lint:ignore SA1019 CLUSTER SHARDS needs Redis 7, and a right that the documented ACL lacks
 		inCluster = append(nodesOf(t.node.ClusterSlots(ctx).Val()), known...)
 	}
 	var connected []string
