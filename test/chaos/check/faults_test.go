@@ -190,6 +190,18 @@ func TestPositionIsForfeitedOnlyByAMissedGrant(t *testing.T) {
 	}
 }
 
+// By a server's clock that is ahead, a waiter seems to rejoin only after its grant. It still has to keep its place.
+func TestClockJumpDoesNotForfeitAPosition(t *testing.T) {
+	w, _ := joinsAnew(false)
+	for _, name := range []string{"c", "d", "b"} {
+		w.unlock(w.ops[name])
+	}
+	in := w.input()
+	in.SecondClass.ClockJump = true
+	in.WallMinusMono -= 1e9
+	verify(t, in, "G2", "first come, first served", true)
+}
+
 // A server that is killed may not have told the last who joined of their places. Those who joined earlier know theirs.
 func TestRestartMayLoseARecentQueuePosition(t *testing.T) {
 	for between, broken := range map[int64]bool{1: false, 300: true} {
