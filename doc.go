@@ -50,6 +50,9 @@
 //
 // # Caveats
 //
+// Commit before you release, and read from the master, past any cache. The next holder starts at once, and may repeat
+// the work if it cannot see the last holder's writes yet.
+//
 // A process that is paused between checking its lock and writing may write after its lease has ended. Make the storage
 // remember the highest [Lock.Token] it has seen and refuse lower ones. These fencing tokens increase with every holder
 // of a key, even across restarts and failovers of Redis. But while a replaced master still takes writes beside the new
@@ -69,5 +72,5 @@
 // [guarantees]: https://github.com/redislock/redislock/blob/main/docs/guarantees.md
 // [limits]: https://github.com/redislock/redislock/blob/main/docs/limits.md
 // [tokens can fail]: https://github.com/redislock/redislock/blob/main/docs/limits.md#when-tokens-can-fail
-// [topologies]: https://github.com/redislock/redislock/blob/main/docs/redis.md
+// [topologies]: https://github.com/redislock/redislock/blob/main/docs/redis.md#choosing-a-topology
 package redislock

@@ -88,6 +88,15 @@ var (
 
 // Error is the type of the errors that this package returns, and of the causes with which the contexts from
 // [LockManager.Do] and [Lock.Context] end. Its message is a single line, in which a key is shortened to 256 bytes.
+//
+// If a call was given a lock's context and that lock ends, the call's error matches the reason: [ErrLost], [ErrBroken],
+// [ErrReleased] or [ErrClosed]. Otherwise an error describes only its own call. Suppose that calls A and B run in one
+// errgroup:
+//
+//   - A fails with [ErrNotAcquired], which cancels B. B's error does not match ErrNotAcquired; [context.Cause] returns
+//     A's error.
+//   - A loses its lock while B waits. A's function should return ctx.Err(), or context.Cause(ctx) unchanged. If it wraps
+//     the cause, B reports ErrLost too.
 type Error struct {
 	// Op is the name of the call in lower case: "lock", "trylock", "unlock", "new", and so on. Errors from [Lock.Wait]
 	// and [Lock.Err] name the call that started the acquisition.

@@ -34,6 +34,10 @@ func (l *Lock) Detach() error { return l.in().Detach() }
 // previous holder did not detach, it loses the lock and finds out at its next renewal, [Lock.Extend] or [Lock.Unlock];
 // storage that checks fencing tokens refuses its writes at once.
 //
+// If the network delays a copy of the detached lock's acquisition, that copy can take the key again. A used handle is
+// still refused, because Redis remembers it until a minute after the detached lease's end, for an hour at most. After
+// that, it could resume such a copy.
+//
 // Resume fails with [ErrInvalidArgument] if the string is not a handle, if the handle comes from a manager with a
 // different prefix, or if this manager uses a quorum. It refuses [WithValue], [WithReentry], [WithLinger] and [WithSteal].
 // Other options work as they do for TryLock. [WithMinHold] counts from now, and any earlier minimum hold is dropped.

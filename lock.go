@@ -82,6 +82,9 @@ func (l *Lock) Err() error { return l.in().Err() }
 // library are noticed within about 20 ms, in any process, and later while Redis is slow: see
 // https://github.com/redislock/redislock/blob/main/docs/limits.md#an-overloaded-redis. Calls that only try, and other
 // programs, go unnoticed. Contended returns at once. For a nil lock it returns a nil channel.
+//
+// A waiter that gives up within those 20 ms may go unnoticed too. The next waiter, if it is in another process, is then
+// noticed within half a second.
 func (l *Lock) Contended() <-chan struct{} { return l.in().Contended() }
 
 // Extend extends the lease to end ttl from now. A lease that already ends later is left unchanged. ttl must be at least

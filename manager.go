@@ -78,7 +78,9 @@ func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager,
 //     and at most 7 s. The error matches no sentinel and includes each node's response. A call that has heard from a
 //     majority keeps trying until its context ends.
 //   - A key counts as taken only if one holder has a majority. If every vote is split, a try fails after 5 s or its TTL,
-//     with an error that matches no sentinel and has no [HeldError].
+//     with an error that matches no sentinel and has no [HeldError]. If the manager's votes on that key have already
+//     been split for a second, it fails at once. A try for a held key gets this error too, if one of the holder's nodes
+//     is down and its other nodes are no majority.
 //   - A vote waits for a slow node for a tenth of the TTL, at most 250 ms. If the other nodes cannot decide without it,
 //     the vote waits for a third of the TTL, at most a second. A TTL below 100 ms therefore fails when the machines or
 //     the network are busy. Choose a TTL of ten round trips or more: the first call has to connect, which takes five.

@@ -104,14 +104,19 @@ func WithPolling(interval time.Duration) Option {
 // is counted in whole milliseconds, and must be at least 1 ms and less than the client's ReadTimeout. Default: the
 // manager does not wait for replicas. A quorum refuses the option.
 //
-// This makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
+// To recognize an acquisition that too few replicas have confirmed, use [errors.As] with an
+// interface{ Unconfirmed() bool }.
+//
+// The option makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
 // round trip by the new holder. The idea comes from the WAIT command of Redis.
 //
 // It also keeps a replaced master from granting locks once its replicas have left it. But renewals do not wait, so in a
-// partition this option alone lets a holder keep its lock beside a new one. Keep n one below the number of replicas. With all, a
-// promoted replica grants nothing until the old master is back: see
-// https://github.com/redislock/redislock/blob/main/docs/failover.md#two-masters.
+// partition this option alone lets a holder keep its lock beside a new one.
+//
+// Keep n one below the number of replicas. If you require all of them, a promoted replica has too few replicas of its
+// own, and grants nothing until the old master is back. For what the option buys and costs, see
+// https://github.com/redislock/redislock/blob/main/docs/failover.md#waiting-for-replicas.
 func WithReplicas(n int, timeout time.Duration) Option {
 	return func(o *lock.Options) error {
 		if n < 1 {
@@ -259,6 +264,8 @@ func WithMinHold(d time.Duration) LockOption {
 //   - All holders during one period of lingering share one id in [LockManager.Inspect]. A call of [Lock.Value] ends the
 //     period.
 //
+// If this process finds the key taken, it does not let the key linger for the next second.
+//
 // Each holder has its own fencing token. The option has no effect if the key has waiters, or if the call's context
 // already has a session, as in a Do inside another Do. Nor has it any in a quorum, or with [WithReplicas],
 // [WithRestartGuard], [WithPolling] or [WithLossMargin]. It cannot be combined with [LockManager.RLock], permits,
@@ -306,7 +313,8 @@ func WithValue(value string) LockOption {
 
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
 // queue and fails with [ErrNotAcquired], not with [context.DeadlineExceeded]. It may take up to 100 ms longer to find out
-// who holds the key: see [HeldError].
+// who holds the key: see [HeldError]. A turn that has already come may still be confirmed within those 100 ms, as with
+// [WithReplicas], and the call then succeeds.
 //
 // d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as
 // [LockManager.TryLock] does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call,

@@ -65,11 +65,18 @@ func WithReentry() LockOption {
 // time out before it is found. Default: 1 s.
 //
 // In such a cycle, the call that came last fails with [ErrDeadlock] within three times d, provided that six round trips
-// for each session in the cycle take less than d. The others proceed as soon as its session releases its locks. Cycles
-// of up to 100 sessions are detected across all processes, also through [Once], unless they involve permits, a key with
-// more than 100 readers, other programs, locks that use [WithValue], work that waits for several keys at once, a nested
-// call that was not given the context of the lock around it, or an unresponsive process. Those cycles, and longer ones,
-// end when a lease runs out. [LockManager.Lead], which would only campaign again, counts as the call that came first.
+// for each session in the cycle take less than d. The others proceed as soon as its session releases its locks.
+// [LockManager.Lead], which would only campaign again, counts as the call that came first.
+//
+// Cycles are detected across all processes, also through [Once]. A cycle goes undetected, and lasts until a lease runs
+// out, if it has more than 100 sessions or passes through one of these:
+//
+//   - Permits, a key with more than 100 readers, or a lock that uses [WithValue].
+//   - Another program, or a process that does not answer.
+//   - Work that waits for several keys at once.
+//   - Work that holds a lock of one manager, and waits for a lock of another.
+//   - A call that was given an outer context, or a new session, instead of the context of the lock around it.
+//   - A goroutine of a leader that waits for a key which another goroutine has taken with [LockManager.Acquire].
 //
 // A call that may hang because it was given an outer context is logged after 10 s, or after d if that is longer. With 0,
 // it is not.
