@@ -86,15 +86,15 @@ func (t trial) hintAtReplicas(ctx context.Context, info map[string]string) {
 	const check = "restart guard"
 	replicas, _ := strconv.Atoi(info["connected_slaves"])
 	needed, err := strconv.Atoi(t.node.ConfigGet(ctx, minReplicas).Val()[minReplicas])
-	switch {
+	switch right := (shard{online: replicas}).toRequire(needed); {
 	case err != nil || replicas == 0 || t.slots:
-	case needed >= replicas:
-		t.add(t.name, check, warning, "min-replicas-to-write is %d, and no replica is to spare: once this master or a replica fails, "+
-			"no lock can be acquired or renewed until it is back. Add a replica, or lower the setting", needed)
-	case needed < max(replicas-1, 1):
+	case needed < right:
 		t.add(t.name, check, warning, "after a partition this master may take writes beside its successor, which the guard does not cover: "+
 			"with two replicas or more, set min-replicas-to-write to one less than the number of replicas, "+
 			"and min-replicas-max-lag well below down-after-milliseconds")
+	case needed > right || replicas < fewestReplicas:
+		t.add(t.name, check, warning, "min-replicas-to-write is %d, and no replica is to spare: once this master or a replica fails, "+
+			"no lock can be acquired or renewed until it is back. Add a replica, or lower the setting", needed)
 	}
 }
 
