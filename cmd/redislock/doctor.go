@@ -32,7 +32,7 @@ type level string
 
 const (
 	good    level = "ok"
-	warning level = "warning" // locks work, but not as well as they could
+	warning level = "warning" // locks work now, but may be slow, or be lost or get a second holder when a server fails
 	bad     level = "problem" // locks fail, or do not keep their promises
 )
 
@@ -79,7 +79,7 @@ be safe: several masters for one key, scripts that are not atomic, and a proxy i
 independent servers. It changes no configuration. It exits with 1 if there is a problem.
 
 With --restart-guard or --replicas, it also compares every master, replica and sentinel with
-the checklist for production:
+the checklist for production. Read its warnings, as they leave the exit code at 0:
 ` + checklist,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -33,7 +32,7 @@ func (x *examination) compareWithChecklist() {
 	slices.SortFunc(x.masters, func(a, b shard) int { return strings.Compare(a.master.addr, b.master.addr) })
 	timeout := x.failoverTimeout()
 	for _, m := range x.sentinels {
-		x.verdict(m, "sentinel", m.shortTimeout())
+		x.verdict(m, "sentinel", m.compareTimeout(x.maxTTL), m.compareReach(), m.compareQuorum(), m.compareMaster(x.sentinels))
 	}
 	failsOver := x.slots || x.server.failover != nil
 	for _, s := range x.masters {
@@ -48,14 +47,26 @@ func (x *examination) compareWithChecklist() {
 			x.add(s.master.addr, "failover", warning, "not checked: only with --sentinel or --cluster is it known how soon a silent master is replaced. "+
 				"That must take %v or more", shortestTimeout)
 		}
-		common := func(m member) []string {
-			return []string{m.oldVersion(), m.wrongMinReplicas(s), m.longLag(timeout), m.shortTimeout(), m.delayedSync()}
+		if x.server.failover != nil && len(s.replicas) > 0 && !slices.ContainsFunc(s.replicas, x.mayPromote) {
+			x.add(s.master.addr, "failover", warning, "replica-priority is 0 on every replica, so none can replace this master: set it to 100")
 		}
-		x.verdict(s.master, "master", common(s.master)...) // its trial has covered eviction and rights
+		common := func(m member) []comparison {
+			return []comparison{m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.maxTTL), m.compareSyncDelay()}
+		}
+		x.verdict(s.master, "master", append(common(s.master), s.master.compareTools())...) // its trial has covered eviction and rights
 		for _, m := range s.replicas {
-			x.verdict(m, "replica", append(common(m), m.eviction(), m.missingRights())...)
+			all := append(common(m), m.compareEviction(), m.compareRights())
+			if x.mayPromote(m) {
+				all = append(all, m.compareChain(), m.compareTools())
+			}
+			x.verdict(m, "replica", all...)
 		}
 	}
+}
+
+// mayPromote reports whether a failover may choose this replica. A cluster ignores replica-priority.
+func (x *examination) mayPromote(replica member) bool {
+	return x.slots || replica.info["slave_priority"] != "0"
 }
 
 // failoverTimeout returns the shortest time after which any member takes a master for dead, or 0 if none is known.
@@ -72,18 +83,26 @@ func (x *examination) failoverTimeout() (shortest time.Duration) {
 	return shortest
 }
 
-// verdict warns of each of a member's deviations that is not empty, and of what could not be read.
-func (x *examination) verdict(m member, role string, deviations ...string) {
+// verdict warns of a member's deviations, and of what could not be read. An all-clear names what was compared.
+func (x *examination) verdict(m member, role string, comparisons ...comparison) {
 	const check = "checklist"
-	if m.err != nil {
-		deviations = append(deviations, fmt.Sprintf("not checked on this %s: %v", role, m.err))
+	var passed []string
+	deviant := false
+	for _, c := range comparisons {
+		if c.deviation != "" {
+			deviant = true
+			x.add(m.addr, check, warning, "%s", c.deviation)
+		} else if c.passed != "" {
+			passed = append(passed, c.passed)
+		}
 	}
-	deviations = slices.DeleteFunc(deviations, func(text string) bool { return text == "" })
-	for _, text := range deviations {
-		x.add(m.addr, check, warning, "%s", text)
-	}
-	if len(deviations) == 0 {
-		x.add(m.addr, check, good, "this %s runs with the right settings", role)
+	switch list := strings.Join(passed, ", "); {
+	case m.err != nil && list == "":
+		x.add(m.addr, check, warning, "not checked on this %s: %v", role, m.err)
+	case m.err != nil:
+		x.add(m.addr, check, warning, "not checked on this %s: %v. It passes these checks: %s", role, m.err, list)
+	case !deviant:
+		x.add(m.addr, check, good, "this %s passes these checks: %s", role, list)
 	}
 }
 
@@ -96,13 +115,12 @@ func (s shard) toRequire(chosen int) int {
 	return max(min(chosen, len(s.replicas)-1), s.online-1, 1)
 }
 
-// harmOf says what comes of requiring the wrong number of replicas.
-func harmOf(chosen, right int) string {
-	if chosen < right {
-		return "a master that is cut off may go on beside its successor"
-	}
-	return "no lock can be acquired after a failover"
-}
+// What comes of requiring the wrong number of replicas, if the rest of the checklist is followed.
+const (
+	tooFewToWrite = "a master that is cut off may go on beside its successor"
+	tooFewToWait  = "a replaced master that wakes from a freeze while it is cut off may give a lock a second holder"
+	tooMany       = "no lock can be acquired after a failover"
+)
 
 // countReplicas checks that a master has enough replicas, and that acquisitions can wait for them.
 func (x *examination) countReplicas(s shard) {
@@ -117,11 +135,15 @@ func (x *examination) countReplicas(s shard) {
 		x.add(name, check, warning, "%d online: it needs %d replicas, or a failover either stops all locks or can give one two holders. See %s",
 			s.online, fewestReplicas, checklist)
 	case chosen > 0 && chosen != right:
-		x.add(name, check, warning, "%d online, and --replicas is %d, so %s: use %d, also for WithReplicas", s.online, chosen, harmOf(chosen, right), right)
+		harm := tooMany
+		if chosen < right {
+			harm = tooFewToWait
+		}
+		x.add(name, check, warning, "%d online, and --replicas is %d, so %s: use %d, also for WithReplicas", s.online, chosen, harm, right)
 	case s.online < len(s.replicas):
 		x.add(name, check, warning, "%d of %d online: bring the others back, or remove them", s.online, len(s.replicas))
 	default:
-		x.add(name, check, good, "%d online: every program must wait for %d, with WithReplicas or --replicas", s.online, right)
+		x.add(name, check, good, "%d online: every program must wait for %d, with WithReplicas or --replicas. Otherwise %s", s.online, right, tooFewToWait)
 	}
 
 	refused := warning
@@ -143,78 +165,4 @@ func (m member) timeout() (name string, value time.Duration) {
 		}
 	}
 	return "", 0
-}
-
-// Each of the following methods describes one deviation from the checklist, or returns "".
-
-func (m member) oldVersion() string {
-	switch v := m.info["redis_version"]; {
-	case m.info == nil: // it was not reached
-	case v == "":
-		return "not checked: INFO does not tell the version"
-	case older(v, "6.0.17"), !older(v, "6.1") && older(v, "6.2.7"):
-		return fmt.Sprintf("in Redis %s, scripts ignore %s, so a master that is cut off goes on renewing locks: upgrade to 6.0.17, 6.2.7 or 7", v, minReplicas)
-	}
-	return ""
-}
-
-func (m member) wrongMinReplicas(s shard) string {
-	chosen, ok := m.settings[minReplicas]
-	right := s.toRequire(chosen)
-	if !ok || chosen == right {
-		return ""
-	}
-	return fmt.Sprintf("%s is %d, so %s: set it to %d, with %d replicas", minReplicas, chosen, harmOf(chosen, right), right, right+1)
-}
-
-// longLag takes the failover's timeout, or 0 if that is unknown. One that is too short is left to shortTimeout.
-func (m member) longLag(timeout time.Duration) string {
-	seconds, ok := m.settings[maxLag]
-	needed := time.Duration(seconds)*time.Second + lagMargin
-	var harm string
-	switch {
-	case ok && seconds == 0:
-		harm = "which switches " + minReplicas + " off"
-	case !ok || needed <= max(timeout, shortestTimeout):
-		return ""
-	case timeout == 0:
-		harm = fmt.Sprintf("which is safe only if a failover begins after %v or more, and that was not checked", needed)
-	default:
-		harm = fmt.Sprintf("and a failover begins after %v, so a master that is cut off may go on beside its successor", timeout)
-	}
-	return fmt.Sprintf("%s is %d, %s: set it to %d", maxLag, seconds, harm, advisedLag/time.Second)
-}
-
-func (m member) shortTimeout() string {
-	name, timeout := m.timeout()
-	if name == "" || timeout >= shortestTimeout {
-		return ""
-	}
-	return fmt.Sprintf("%s is %d, so a master may be replaced while it still takes writes: set it to %d or more",
-		name, timeout.Milliseconds(), shortestTimeout.Milliseconds())
-}
-
-func (m member) delayedSync() string {
-	if m.settings[syncDelay] == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s is %d, so as a new master it may refuse renewals for that many seconds more: set it to 0", syncDelay, m.settings[syncDelay])
-}
-
-func (m member) eviction() string {
-	switch policy := m.info["maxmemory_policy"]; {
-	case m.info == nil, policy == "noeviction":
-		return ""
-	case policy == "":
-		return "not checked: INFO does not tell maxmemory-policy"
-	default:
-		return fmt.Sprintf("maxmemory-policy is %s, so as a master it may evict a lock that is held: set it to noeviction", policy)
-	}
-}
-
-func (m member) missingRights() string {
-	if m.lacks == nil {
-		return ""
-	}
-	return fmt.Sprintf("the user lacks %s, which it needs once this replica is promoted", strings.Join(m.lacks, " "))
 }

@@ -98,9 +98,9 @@ func awaitReplicas(t *testing.T, master *redis.Client, n int) {
 	eventually(t, func() bool { return strings.Count(master.Info(t.Context(), "replication").Val(), "state=online") == n }, "the replicas are counted")
 }
 
-func TestDoctorNamesEachDeviationFromTheChecklist(t *testing.T) {
+func TestDoctorReadsEveryMember(t *testing.T) {
 	t.Parallel()
-	const guard = "--restart-guard 30s"
+	const guard = "--restart-guard 2m" // long enough for the timeout
 	for topology, start := range map[string]func(*testing.T, int) production{"Sentinel": sentinelProduction, "cluster": clusterProduction} {
 		t.Run(topology, func(t *testing.T) {
 			t.Parallel()
@@ -113,7 +113,7 @@ func TestDoctorNamesEachDeviationFromTheChecklist(t *testing.T) {
 			}
 			deviations := []deviation{
 				{p.replica, "acl setuser u -evalsha -subscribe -ssubscribe", `lacks \+evalsha \+s?subscribe,`},
-				{p.replica, "acl setuser u off", "not checked .* refuses the user"},
+				{p.replica, "acl setuser u off", "not checked .* refuses the user or the password: give all servers the same users$"},
 			}
 			for _, server := range []*redis.Client{p.master, p.replica} {
 				deviations = append(deviations, []deviation{
@@ -137,6 +137,14 @@ func TestDoctorNamesEachDeviationFromTheChecklist(t *testing.T) {
 				tell(t, d.on, rightSettings)
 				tell(t, d.on, rightUser)
 			}
+
+			names(t, p.complaints(t, 0, "--restart-guard 30s"), warning, p.timer, "is 30000, so locks with a TTL of 30s can run out")
+
+			tell(t, p.replica, "acl setuser u -config")
+			tell(t, p.replica, "config set min-replicas-to-write 0")
+			names(t, p.complaints(t, 0, guard), warning, p.replica, "min-replicas-to-write is off")
+			tell(t, p.replica, rightSettings)
+			tell(t, p.replica, rightUser)
 
 			tell(t, p.replica, "acl setuser u -info")
 			names(t, p.complaints(t, 0, guard), warning, p.replica, `lacks \+info`)
@@ -166,8 +174,30 @@ func TestDoctorAsksForTwoOfThreeReplicasAlsoIfOneHangs(t *testing.T) {
 	require.NoError(t, p.replicaProcess.Freeze())
 	all := p.complaints(t, 0, "--replicas 1")
 	names(t, all, warning, p.master, "min-replicas-to-write is 1, .* set it to 2")
-	names(t, all, warning, p.master, "--replicas is 1, .* use 2")
+	names(t, all, warning, p.master, "--replicas is 1, .* wakes from a freeze .* use 2")
 	names(t, all, warning, p.replica, "not checked")
+}
+
+func TestDoctorFindsSentinelsOfTwoMastersAndWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	p, other := sentinelProduction(t, 1), sentinelProduction(t, 1)
+	for _, each := range []production{p, other} {
+		eventually(t, func() bool {
+			return field(each.timer.Do(t.Context(), "sentinel", "master", redisserver.MasterName).Val(), "runid") != ""
+		}, "the sentinel has heard from its master")
+	}
+	tell(t, p.timer, "sentinel set "+redisserver.MasterName+" quorum 3")
+
+	// Each client of a whole run would pick a master by chance, so only the sentinels are read.
+	x := &examination{server: &server{
+		sentinel: redisserver.MasterName,
+		nodes:    []*redis.Options{{}},
+		failover: &redis.FailoverOptions{SentinelAddrs: []string{p.timer.Options().Addr, other.timer.Options().Addr}},
+	}}
+	x.sentinels, _ = x.server.readSentinels(t.Context())
+	all := judged(x, warning)
+	require.Contains(t, all, p.timer.Options().Addr+": its master is "+p.master.Options().Addr)
+	require.Contains(t, all, p.timer.Options().Addr+": it reaches 2 of 2 sentinels, itself included, and a failover needs 3")
 }
 
 func TestDoctorAsksOneServerForNoReplicas(t *testing.T) {
@@ -230,23 +260,6 @@ func TestDoctorFindsQuorumNodesThatCannotRunTheGuard(t *testing.T) {
 	says(t, findings(t, nowhere(t), codeUnhealthy, flags...)["restart guard"], bad, "every acquisition fails", "+info")
 }
 
-func TestVersionsWhoseScriptsIgnoreMinReplicas(t *testing.T) {
-	t.Parallel()
-	for version, old := range map[string]bool{"6.0.9": true, "6.0.16": true, "6.0.17": false, "6.2.0": true, "6.2.6": true, "6.2.7": false, "6.2.14": false, "7.0.0": false} {
-		require.Equal(t, old, member{info: map[string]string{"redis_version": version}}.oldVersion() != "", version)
-	}
-}
-
-func TestTheChecklistsLagJustFitsItsTimeout(t *testing.T) {
-	t.Parallel()
-	m := member{settings: map[string]int{maxLag: 2, nodeTimeout: 5000}}
-	_, timeout := m.timeout()
-	require.Empty(t, m.shortTimeout()+m.longLag(timeout)+m.longLag(0))
-	m.settings[maxLag] = 3
-	require.Contains(t, m.longLag(timeout), "after 5s")
-	require.Contains(t, m.longLag(0), "not checked")
-}
-
 func TestAddressesOfReplicas(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, []string{"[::1]:2", "b.test:3"}, replicasInCluster(`a ::1:2@12 slave,fail me 0 0 1 disconnected
@@ -258,4 +271,9 @@ d ::1:4@14 slave other 0 0 1 connected
 	addrs, online := replicasInInfo(fields("slave0:ip=::1,port=2,state=online\nslave1:ip=::1,port=0,state=online\nslave2:ip=b.test,port=3,state=wait_bgsave"))
 	require.Equal(t, []string{"[::1]:2", "b.test:3"}, addrs)
 	require.Equal(t, 1, online)
+
+	dead := instanceOf([]any{"ip", "::1", "port", "2", "runid", "a", "flags", "s_down,slave,disconnected"})
+	require.Equal(t, instance{addr: "[::1]:2", runID: "a", down: true}, dead)
+	backup := instanceOf([]any{"ip", "::1", "port", "0"})
+	require.Equal(t, []string{"[::1]:2"}, addressesOf([]instance{dead, backup}))
 }

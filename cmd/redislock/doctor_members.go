@@ -39,7 +39,40 @@ type member struct {
 	info     map[string]string // empty if INFO fails, and for a sentinel
 	settings map[string]int    // those that could be read
 	lacks    []string          // the rights that the user lacks on a replica
+	tried    bool              // whether those rights could be tried
+	view     view              // only of a sentinel
 	err      error             // why it could not be read in full
+}
+
+// A view is what a sentinel knows. What it did not tell is zero.
+type view struct {
+	master          instance
+	replicas, peers []instance
+	quorum          int // 0 also if the peers are unknown
+}
+
+// An instance is a server as a sentinel sees it.
+type instance struct {
+	addr  string // empty for a tool such as redis-cli --rdb, which a sentinel takes for a replica, and never forgets
+	runID string // empty until it has answered
+	down  bool
+}
+
+func instanceOf(reply any) instance {
+	i := instance{runID: field(reply, "runid"), down: strings.Contains(field(reply, "flags"), "s_down")}
+	if port := field(reply, "port"); port != "0" {
+		i.addr = net.JoinHostPort(field(reply, "ip"), port)
+	}
+	return i
+}
+
+func addressesOf(instances []instance) (addrs []string) {
+	for _, i := range instances {
+		if i.addr != "" {
+			addrs = append(addrs, i.addr)
+		}
+	}
+	return addrs
 }
 
 // A shard is a master and its replicas.
@@ -63,8 +96,13 @@ func visit(ctx context.Context, like redis.Options, addrs []string, read func(co
 			m, options := &members[i], like
 			m.addr, m.settings = addr, make(map[string]int)
 			options.Network, options.Addr = "tcp", addr
-			client, _, err := greet(ctx, &options, "give all servers the same users")
+			const remedy = "give all servers the same users"
+			client, _, err := greet(ctx, &options, remedy)
 			defer discard(client)
+			const refusal = "refuses the user or the password: "
+			if wrong, ok := as[*mistake](err); ok && strings.HasPrefix(wrong.text, refusal) {
+				wrong.text = refusal + remedy // the URL is not to blame, as another server has accepted it
+			}
 			if m.err = err; err == nil {
 				m.err = read(ctx, client, m)
 			}
@@ -86,43 +124,47 @@ func (m *member) note(name, value string) error {
 
 // readSentinels reads the sentinels of the URLs and those that they know. It also returns the replicas that they know.
 func (s *server) readSentinels(ctx context.Context) (sentinels []member, replicas []string) {
-	var (
-		mu    sync.Mutex
-		peers []string
-	)
-	read := func(ctx context.Context, client *redis.Client, m *member) error {
-		master, err := client.Do(ctx, "sentinel", "master", s.sentinel).Result()
-		if err != nil {
-			return fmt.Errorf("SENTINEL MASTER fails, so %s is unknown: %w", downAfter, err)
-		}
-		itsPeers, peersErr := s.knownTo(ctx, client, "sentinels")
-		itsReplicas, replicasErr := s.knownTo(ctx, client, "replicas")
-		mu.Lock()
-		defer mu.Unlock()
-		peers = append(peers, itsPeers...)
-		if len(itsReplicas) > len(replicas) {
-			replicas = itsReplicas
-		}
-		return cmp.Or(m.note(downAfter, field(master, downAfter)), peersErr, replicasErr)
-	}
 	given := s.failover.SentinelAddrs
-	sentinels = visit(ctx, *s.nodes[0], given, read)
+	sentinels = visit(ctx, *s.nodes[0], given, s.readSentinel)
+	var peers []string
+	for _, m := range sentinels {
+		peers = append(peers, addressesOf(m.view.peers)...)
+	}
 	others := slices.Compact(slices.Sorted(slices.Values(peers)))
 	others = slices.DeleteFunc(others, func(addr string) bool { return slices.Contains(given, addr) })
-	sentinels = append(sentinels, visit(ctx, *s.nodes[0], others, read)...)
+	sentinels = append(sentinels, visit(ctx, *s.nodes[0], others, s.readSentinel)...)
+	for _, m := range sentinels {
+		if known := addressesOf(m.view.replicas); len(known) > len(replicas) {
+			replicas = known
+		}
+	}
 	return sentinels, replicas
 }
 
-// knownTo returns the addresses of the "replicas" or the other "sentinels" that a sentinel knows.
-func (s *server) knownTo(ctx context.Context, sentinel *redis.Client, kind string) (addrs []string, err error) {
+func (s *server) readSentinel(ctx context.Context, sentinel *redis.Client, m *member) error {
+	master, err := sentinel.Do(ctx, "sentinel", "master", s.sentinel).Result()
+	if err != nil {
+		return fmt.Errorf("SENTINEL MASTER fails, so %s is unknown: %w", downAfter, err)
+	}
+	peers, peersErr := s.knownTo(ctx, sentinel, "sentinels")
+	replicas, replicasErr := s.knownTo(ctx, sentinel, "replicas")
+	m.view = view{master: instanceOf(master), replicas: replicas, peers: peers}
+	if peersErr == nil {
+		m.view.quorum, _ = strconv.Atoi(field(master, "quorum"))
+	}
+	return cmp.Or(m.note(downAfter, field(master, downAfter)), peersErr, replicasErr)
+}
+
+// knownTo returns the "replicas" or the other "sentinels" that a sentinel knows.
+func (s *server) knownTo(ctx context.Context, sentinel *redis.Client, kind string) (known []instance, err error) {
 	all, err := sentinel.Do(ctx, "sentinel", kind, s.sentinel).Slice()
 	if err != nil {
 		return nil, fmt.Errorf("its %s are unknown: %w", kind, err)
 	}
 	for _, each := range all {
-		addrs = append(addrs, net.JoinHostPort(field(each, "ip"), field(each, "port")))
+		known = append(known, instanceOf(each))
 	}
-	return addrs, nil
+	return known, nil
 }
 
 // readShard reads this master, whose reply to INFO is given, and its replicas.
@@ -146,11 +188,9 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	if o := t.server.failover; o != nil {
 		like.Username, like.Password = o.Username, o.Password
 	}
-	// Behind a tunnel or NAT, an address from INFO can lead to a stranger. Only Sentinel sends its clients there too.
-	trustsInfo := t.server.failover != nil || like.Password == "" || like.TLSConfig != nil
 	var trusted []string
 	for _, addr := range slices.Sorted(slices.Values(known)) {
-		if trustsInfo || slices.Contains(inCluster, addr) {
+		if t.server.getsPassword(addr, inCluster) {
 			trusted = append(trusted, addr)
 		} else {
 			s.replicas = append(s.replicas, member{addr: addr, err: errPasswordWithheld})
@@ -163,6 +203,15 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	t.masters = append(t.masters, s)
 }
 
+// getsPassword reports whether doctor may log in to a replica at this address. Behind a tunnel or NAT, an address from
+// INFO can lead to a stranger. inCluster has the addresses that a cluster gives for its nodes.
+func (s *server) getsPassword(addr string, inCluster []string) bool {
+	return s.failover != nil || // Sentinel sends its clients to the addresses from INFO too
+		s.nodes[0].Password == "" || // there is nothing to give away
+		s.nodes[0].TLSConfig != nil || // a stranger lacks the certificate
+		slices.Contains(inCluster, addr)
+}
+
 func (t trial) readReplica(ctx context.Context, replica *redis.Client, m *member) (err error) {
 	info := fields(replica.Info(ctx).Val())
 	if info["role"] == "master" {
@@ -173,6 +222,7 @@ func (t trial) readReplica(ctx context.Context, replica *redis.Client, m *member
 	if m.lacks, err = t.lackingOnReplica(ctx, replica); err != nil {
 		err = fmt.Errorf("the user's rights are unknown: %w", err)
 	}
+	m.tried = err == nil
 	return cmp.Or(unread, err)
 }
 
@@ -201,19 +251,31 @@ func replicasInInfo(info map[string]string) (addrs []string, online int) {
 	if info["connected_slaves"] != "0" && info["slave0"] == "" {
 		return nil, -1
 	}
-	for i := 0; ; i++ {
-		line, ok := info["slave"+strconv.Itoa(i)] // ip=…,port=…,state=…
-		if !ok {
-			return addrs, online
-		}
-		replica := fields(strings.NewReplacer(",", "\n", "=", ":").Replace(line))
-		if replica["port"] == "0" { // no server, but a tool such as redis-cli --rdb
+	for _, f := range followersInInfo(info) {
+		if f.isTool() {
 			continue
 		}
-		addrs = append(addrs, net.JoinHostPort(replica["ip"], replica["port"]))
-		if replica["state"] == "online" {
+		addrs = append(addrs, net.JoinHostPort(f["ip"], f["port"]))
+		if f["state"] == "online" {
 			online++
 		}
+	}
+	return addrs, online
+}
+
+// A follower has the fields by which INFO describes a replica, or a tool that poses as one.
+type follower map[string]string
+
+// isTool reports whether the follower is no server, as it has announced no port.
+func (f follower) isTool() bool { return f["port"] == "0" }
+
+func followersInInfo(info map[string]string) (all []follower) {
+	for {
+		line, ok := info["slave"+strconv.Itoa(len(all))] // ip=…,port=…,state=…,offset=…
+		if !ok {
+			return all
+		}
+		all = append(all, fields(strings.NewReplacer(",", "\n", "=", ":").Replace(line)))
 	}
 }
 
