@@ -72,7 +72,7 @@ func invalid(format string, args ...any) error {
 // If the job's key seems to hold the program's own data, an error without a HeldError says so, at most once a minute.
 //
 // Lock never waits for the other instance, and waits at most half of minHold for Redis. It waits out a pause of
-// [redislock.WithRestartGuard], and then tries again.
+// [redislock.WithRestartGuard], and then tries again. It also repeats, for about 5 s, a try that too few replicas confirm.
 func (l *Locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
 	lock, err := l.take(ctx, name)
 	for err != nil {

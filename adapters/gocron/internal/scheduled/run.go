@@ -16,6 +16,12 @@ const (
 
 	// longRun is how long a run may keep later ones from starting before that is reported.
 	longRun = time.Minute
+
+	// maxLag is how long an unconfirmed try is repeated. The replicas may be gone for good.
+	maxLag = 5 * time.Second
+
+	// lagPause separates those tries, as the timeout of WithReplicas may be very short.
+	lagPause = 250 * time.Millisecond
 )
 
 // Check returns an error if the manager refuses every lock with this key and TTL. It does not contact Redis.
@@ -35,11 +41,24 @@ type Run struct {
 	IsDue   func() bool // reports whether the run is still worth another try; nil: until the context ends
 }
 
-// Try is TryLock, repeated while Redis is silent. If it then finds the key taken, the holder may be a request that
-// somebody has given up. So it waits briefly, and else returns the timeout.
+// Try is TryLock, repeated while Redis is silent or its replicas lag. If it then finds the key taken, the holder may be a
+// request that somebody has given up. So it waits briefly, and else returns the error that made it try again.
 func (r Run) Try(ctx context.Context, key string, ttl time.Duration, opts ...redislock.LockOption) (*redislock.Lock, error) {
-	lock, first := r.Locks.TryLock(ctx, key, ttl, opts...)
-	for err := first; isTimeout(err) && r.goesOn(ctx); {
+	lock, reason := r.Locks.TryLock(ctx, key, ttl, opts...)
+	var lagBegan time.Time
+	for err := reason; isTimeout(err) || IsUnconfirmed(err); {
+		if IsUnconfirmed(err) {
+			if lagBegan.IsZero() { // perhaps after a stall: replicas repeat the command that was slow on the master
+				lagBegan, reason = time.Now(), err
+			}
+			if time.Since(lagBegan) >= maxLag {
+				break
+			}
+			Sleep(ctx, lagPause)
+		}
+		if !r.goesOn(ctx) {
+			break
+		}
 		lock, err = r.Locks.TryLock(ctx, key, ttl, opts...)
 		if IsTaken(err) {
 			lock, err = r.Locks.Acquire(ctx, key, ttl, append(opts, redislock.WithWaitTimeout(undone))...)
@@ -48,7 +67,7 @@ func (r Run) Try(ctx context.Context, key string, ttl time.Duration, opts ...red
 			return lock, err
 		}
 	}
-	return lock, first
+	return lock, reason
 }
 
 func (r Run) goesOn(ctx context.Context) bool {
