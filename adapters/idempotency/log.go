@@ -14,16 +14,18 @@ const (
 	maxBacklog = 1000                  // records that wait for the logger
 )
 
-// A logQueue calls the logger from a goroutine of its own, so that a stalled log holds up no request and no release.
+// A logQueue calls the logger from goroutines of its own, so that a stalled log holds up no request and no release.
 // While the logger keeps up, callers wait for their records, because the process may exit right after a request.
+//
+// Each caller that waits starts a writer. With only one, a burst of records would make a healthy logger look stalled.
 type logQueue struct {
 	logger *slog.Logger // nil means slog.Default
 
 	mu      sync.Mutex
 	backlog []logEntry
 	dropped int  // records that did not fit; the next one that is written has the count
-	running bool // the goroutine exists
-	stalled bool // nobody waits until the backlog is empty
+	writers int  // goroutines that empty the backlog
+	stalled bool // nobody waits, and no writer starts, until the last writer has ended
 }
 
 type logEntry struct {
@@ -51,7 +53,7 @@ func (q *logQueue) add(ctx context.Context, level slog.Level, message string, ar
 	case <-time.After(maxLogWait):
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		q.stalled = q.running // the goroutine may have just finished
+		q.stalled = q.writers > 0 // the last one may have just finished
 	}
 }
 
@@ -64,8 +66,8 @@ func (q *logQueue) push(e logEntry) (wait bool) {
 		return false
 	}
 	q.backlog = append(q.backlog, e)
-	if !q.running {
-		q.running = true
+	if !q.stalled {
+		q.writers++
 		go func() {
 			for e, ok := q.pop(); ok; e, ok = q.pop() {
 				e.write()
@@ -75,12 +77,15 @@ func (q *logQueue) push(e logEntry) (wait bool) {
 	return !q.stalled
 }
 
-// pop returns the next entry. If there is none, the goroutine must end.
+// pop returns the next entry. If there is none, the writer must end.
 func (q *logQueue) pop() (e logEntry, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if len(q.backlog) == 0 {
-		q.backlog, q.running, q.stalled = nil, false, false
+		q.writers--
+		if q.writers == 0 {
+			q.backlog, q.stalled = nil, false
+		}
 		return e, false
 	}
 	e, q.backlog = q.backlog[0], q.backlog[1:]

@@ -1,11 +1,13 @@
 package idempotency_test
 
 import (
+	"context"
 	"io"
 	"log/slog"
 	"net/http"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,6 +94,30 @@ func TestHealthyLogHasItsRecordBeforeTheResponse(t *testing.T) {
 		sendSecrets(t, behind(t, config, http.HandlerFunc(giveUp)), "key", nil)
 		require.Regexp(t, `exchange\.go.*outcome is unknown`, log.String())
 		require.NotContains(t, log.String(), emptyCaller, "a record below the logger's level")
+	})
+}
+
+// remoteLog imitates a log that takes 20 ms for a record, and accepts many at once.
+type remoteLog struct{ slog.Handler }
+
+func (l remoteLog) Handle(ctx context.Context, r slog.Record) error {
+	time.Sleep(20 * time.Millisecond)
+	return l.Handler.Handle(ctx, r)
+}
+
+func TestHealthyLogHasABurstOfRecordsBeforeTheResponses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := new(adaptertest.Transcript)
+		config := ignoringFlush(redislocktest.New(t), log)
+		config.Logger = slog.New(remoteLog{config.Logger.Handler()})
+		require.NoError(t, config.Redis.Close())
+		h := behind(t, config, nil)
+		var requests sync.WaitGroup
+		for range 40 {
+			requests.Go(func() { send(h, "key", "tea") })
+		}
+		requests.Wait()
+		require.Equal(t, 40, strings.Count(log.String(), "status 503"))
 	})
 }
 
