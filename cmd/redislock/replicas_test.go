@@ -73,6 +73,52 @@ func TestTooFewReplicasAreNoConflict(t *testing.T) {
 	}, "lead logs the cause")
 }
 
+// The master has no replica at the first try. Then redislock is suspended, so that each change precedes its second try.
+func TestUnconfirmedTryIsRepeatedWithinItsMinimumHold(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		minHold                    string
+		replica, taken, terminated bool
+		code                       int
+	}{
+		"the replica catches up":   {minHold: "10m", replica: true},
+		"the replica stays away":   {minHold: "10m", code: codeUnreachable},
+		"another machine is first": {minHold: "10m", replica: true, taken: true, code: codeUnreachable},
+		"the hold is too short":    {minHold: "8s", replica: true, code: codeUnreachable},
+		"a signal ends the pause":  {minHold: "10m", terminated: true, code: codeSignal + int(syscall.SIGTERM)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, master, client := serve(t, "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "Eg")
+			released := client.Subscribe(t.Context(), "__keyevent@0__:del")
+			defer released.Close()
+			_, err := released.Receive(t.Context())
+			require.NoError(t, err)
+			p := (s + "?read_timeout=6s").start(t, "try", "-q", "-E", "0", "--replicas", "1", "--min-hold", c.minHold, "key", "echo", "ran")
+			_, err = released.ReceiveTimeout(t.Context(), within)
+			require.NoError(t, err)
+
+			_ = p.cmd.Process.Signal(syscall.SIGSTOP) // it may have exited
+			if c.replica {
+				host, port, _ := strings.Cut(master.Addr, ":")
+				redistest.Start(t, "--replicaof", host, port)
+				awaitReplicas(t, client, 1)
+			}
+			if c.taken {
+				require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
+			}
+			if c.terminated {
+				p.signal(syscall.SIGTERM)
+			}
+			_ = p.cmd.Process.Signal(syscall.SIGCONT)
+
+			require.Equal(t, c.code == 0, p.output(c.code) == "ran\n")
+			if c.code == codeUnreachable {
+				require.Contains(t, p.errOut.String(), "0 of 1 replicas confirmed")
+			}
+		})
+	}
+}
+
 // The waiter's turn comes, and its wait ends while it has the key and waits for the replica.
 func TestWaiterDoesNotTakeItselfForAConflict(t *testing.T) {
 	s, master, client := serve(t, "--repl-diskless-sync-delay", "0")

@@ -20,6 +20,10 @@ import (
 // releaseWithin is how long the release may take. Only the next holder waits for it, and the lease expires anyway.
 const releaseWithin = 5 * time.Second
 
+// lagPause is the time after which replicas have caught up, or min-replicas-max-lag 2 makes their master refuse writes.
+// A try before then could take the key and be refused its release, which would block the job for the whole minimum hold.
+const lagPause = 4 * time.Second
+
 // A claim says how run takes its key.
 type claim struct {
 	try, shared   bool
@@ -92,14 +96,33 @@ REDISLOCK_TOKEN. A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 // acquire takes the key. A try waits out a pause of the restart guard, because no other machine runs the command either.
 func (c *claim) acquire(ctx context.Context, m *redislock.LockManager, j *job, opts []redislock.LockOption) (*redislock.Lock, error) {
 	for {
+		began := time.Now()
 		lock, err := c.ask(ctx, m, j, opts)
 		if err == nil || !c.try {
 			return lock, err
+		}
+		// Another machine may run the command before a second try. Only its minimum hold shows that, so it must still last.
+		if deadline := began.Add(c.minHold / 2); scheduled.IsUnconfirmed(err) && time.Until(deadline) > lagPause {
+			return c.askAfterLag(ctx, m, j, opts, deadline, err)
 		}
 		if err := scheduled.AwaitPause(ctx, m, err); err != nil {
 			return nil, err
 		}
 	}
+}
+
+// askAfterLag repeats an unconfirmed try once, because the other machines may have left the command to this one.
+func (c *claim) askAfterLag(ctx context.Context, m *redislock.LockManager, j *job, opts []redislock.LockOption,
+	deadline time.Time, unconfirmed error) (*redislock.Lock, error) {
+	timely, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	scheduled.Sleep(timely, lagPause)
+	lock, err := c.ask(timely, m, j, opts)
+	if err != nil && ctx.Err() == nil {
+		// Even a taken key is no conflict, which -E 0 would hide: Redis may have refused the first try's release.
+		return nil, unconfirmed
+	}
+	return lock, err
 }
 
 func (c *claim) ask(ctx context.Context, m *redislock.LockManager, j *job, opts []redislock.LockOption) (*redislock.Lock, error) {

@@ -21,6 +21,21 @@ const undone = 2 * time.Second
 // as missing replicas.
 func IsTaken(err error) bool { return errors.As(err, new(*redislock.HeldError)) }
 
+// IsUnconfirmed reports whether a try had the key, and gave it up because too few replicas confirmed it in time. Others
+// may have found the key taken meanwhile, and left the run to this caller.
+func IsUnconfirmed(err error) bool {
+	var cause interface{ Unconfirmed() bool }
+	return errors.As(err, &cause) && cause.Unconfirmed()
+}
+
+// Sleep waits for d, or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
 // Pause reports whether the restart guard has refused a call, and how much of its pause was left.
 func Pause(err error) (left time.Duration, paused bool) {
 	var pause interface{ RetryAfter() time.Duration }
