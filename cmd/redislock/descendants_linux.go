@@ -2,8 +2,10 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -20,7 +22,9 @@ type descendants struct {
 	guard   int
 	stop    chan struct{}
 	stopped chan struct{}
-	wires   map[int]*tripwire // by process group; only for patrol, once that runs
+
+	mu    sync.Mutex        // guards wires, and is never held while /proc is read
+	wires map[int]*tripwire // by process group
 }
 
 // commandAttributes returns how a command is started, and makes this process the one that inherits its orphans.
@@ -96,6 +100,7 @@ func (d *descendants) patrol(strangers map[int]bool) {
 		for _, p := range ours {
 			delete(strangers, p.id)
 		}
+		d.mu.Lock()
 		for _, p := range ours {
 			if d.wires[p.group] == nil && p.group > 1 && p.group != ownGroup && !strangers[p.group] && d.wire(p.group) {
 				changed = time.Now()
@@ -107,6 +112,7 @@ func (d *descendants) patrol(strangers map[int]bool) {
 				delete(d.wires, group)
 			}
 		}
+		d.mu.Unlock()
 	}
 }
 
@@ -122,9 +128,18 @@ func (d *descendants) wire(group int) bool {
 func (d *descendants) close() {
 	close(d.stop)
 	<-d.stopped
-	for _, wire := range d.wires {
-		wire.trip()
+	d.killGroups()
+}
+
+// killGroups kills the process groups that have a tripwire. It begins with the lowest ID, usually the oldest, because
+// a script that outlived its step would begin the next one.
+func (d *descendants) killGroups() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, group := range slices.Sorted(maps.Keys(d.wires)) {
+		d.wires[group].trip()
 	}
+	clear(d.wires)
 }
 
 // A tripwire makes the kernel kill a process group when this process ends, with no other process involved. It is a

@@ -2,11 +2,13 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -129,6 +131,43 @@ func TestALivingCommandIsFoundWithoutReadingAboutStrangers(t *testing.T) {
 	require.Equal(t, len(want)+1, read, "these and the guard")
 	found, _ = search(guard)
 	require.ElementsMatch(t, want, found, "they are found elsewhere too")
+}
+
+// slowSearch imitates a search of /proc that lasts until over is closed.
+type slowSearch struct {
+	*descendants
+	over <-chan struct{}
+}
+
+func (s slowSearch) list() []descendant { <-s.over; return nil }
+func (s slowSearch) close()             {} // it has no patrol
+
+func TestTheKillDoesNotWaitForASearch(t *testing.T) {
+	t.Parallel()
+	for name, script := range map[string]string{"the command runs": "exec sleep 600", "the command has exited": "exit"} {
+		t.Run(name, func(t *testing.T) {
+			start := func(script string) *group {
+				cmd := exec.CommandContext(t.Context(), "sh", "-c", script)
+				cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+				require.NoError(t, cmd.Start())
+				g := &group{id: cmd.Process.Pid, cmd: cmd, exited: make(chan struct{})}
+				go func() { _ = cmd.Wait(); close(g.exited) }()
+				return g
+			}
+			command, apart := start(script), start("exec sleep 600")
+			if script == "exit" {
+				<-command.exited
+			}
+			known := &descendants{wires: make(map[int]*tripwire)}
+			require.True(t, known.wire(apart.id))
+			command.family = slowSearch{known, t.Context().Done()}
+
+			ended := make(chan error)
+			go func() { ended <- command.end(10 * time.Millisecond) }()
+			t.Cleanup(func() { require.NoError(t, <-ended) })
+			eventually(t, func() bool { return command.hasExited() && apart.hasExited() }, "both groups are killed")
+		})
+	}
 }
 
 func TestChildrenOfTheCallingShellAreLeftAlone(t *testing.T) {

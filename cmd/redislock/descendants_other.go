@@ -16,6 +16,8 @@ func trackDescendants(_, _ int) *descendants { return &descendants{} }
 
 func (*descendants) list() []descendant { return nil }
 
+func (*descendants) killGroups() {}
+
 func (*descendants) close() {}
 
 func (*job) reapOrphans(context.Context) {}

@@ -18,7 +18,7 @@ type group struct {
 	id      int // the command's process ID
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when the command has exited; its children may still run
-	family  *descendants
+	family  family
 	console *console // nil without a controlling terminal
 
 	deadline    time.Time // when the guard kills the processes
@@ -27,6 +27,13 @@ type group struct {
 	terminated   atomic.Bool // the process group was sent SIGTERM
 	interrupted  atomic.Bool // after a signal, what the command leaves behind is not waited for
 	missedSIGINT atomic.Bool // SIGINT came after the command had exited
+}
+
+// A family keeps track of a command's processes, as far as the system allows.
+type family interface {
+	list() []descendant // searches for them, which is slow if there are thousands of threads or processes
+	killGroups()        // kills the process groups that are known without a search
+	close()
 }
 
 // startGroup starts the command with the descriptors of this process, once the guard knows that it has to be gone by
@@ -99,9 +106,6 @@ func (g *group) signal(sig syscall.Signal) error {
 // signalAll sends a signal to all processes, once each. If the command has died of a forwarded SIGTERM, as a wrapper
 // script does, its process group gets no second one: many daemons would give up their orderly shutdown.
 func (g *group) signalAll(sig syscall.Signal) (err error) {
-	if sig == syscall.SIGKILL {
-		_ = g.signal(sig) // without waiting for the list, because the lease may be ending
-	}
 	all := g.family.list()
 	if repeated := sig == syscall.SIGTERM && g.terminated.Load() && g.hasExited() && g.outcome().signal == sig; !repeated {
 		err = g.signal(sig)
@@ -137,11 +141,17 @@ func (g *group) end(grace time.Duration) (err error) {
 	defer g.family.close()
 	defer g.console.close()
 	g.console.dismiss(g.hasExited())
+	deadline := time.Now().Add(grace)
+	// The grace, and with it the lease, may end while one of the calls below is still searching for processes.
+	killer := time.AfterFunc(grace, func() {
+		_ = g.signal(syscall.SIGKILL)
+		g.family.killGroups()
+	})
+	defer killer.Stop()
 	if g.gone() {
 		return nil
 	}
 	defer g.console.restoreModes() // one may be ended at a prompt for a password
-	deadline := time.Now().Add(grace)
 	_ = g.signalAll(syscall.SIGTERM)
 	_ = g.signalAll(syscall.SIGCONT) // a stopped process cannot handle SIGTERM
 	for time.Now().Before(deadline) {
