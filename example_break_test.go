@@ -18,8 +18,8 @@ func ExampleLock_Contended() {
 	defer manager.Close()
 	ctx := context.Background()
 
-	lock, _ := manager.Acquire(ctx, "catalogue", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock))
-	editor := manager.Lock(ctx, "catalogue", time.Minute) // in another process, say
+	lock, _ := manager.Acquire(ctx, "catalogue", 30*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))
+	editor := manager.Lock(ctx, "catalogue", 30*time.Second) // in another process, say
 	select {
 	case <-lock.Contended():
 		fmt.Println("somebody waits")
@@ -44,16 +44,16 @@ func ExampleLockManager_Break() {
 	defer operator.Close()
 	ctx := context.Background()
 
-	job, _ := jobs.Acquire(ctx, "report", time.Hour)
+	job, _ := jobs.Acquire(ctx, "report", 30*time.Second)
 	info, _ := operator.Inspect(ctx, "report")
 	holder := info.Holders[0]
-	fmt.Println("held for another", holder.Left.Round(time.Hour))
+	fmt.Println("held for another", holder.Left.Round(30*time.Second))
 	fmt.Println(operator.Break(ctx, "report", holder.ID, redislock.WithReason("it hangs")))
 	<-job.Done()
 	fmt.Println(job.Err())
 	fmt.Println(errors.Is(operator.Break(ctx, "report", holder.ID), redislock.ErrNotHeld))
 	// Output:
-	// held for another 1h0m0s
+	// held for another 30s
 	// <nil>
 	// redislock: acquire "report": lock lost: lock broken: by "alice": it hangs
 	// true
@@ -67,7 +67,7 @@ func ExampleLockManager_Prefix() {
 	defer manager.Close()
 	ctx := context.Background()
 
-	_, _ = manager.Acquire(ctx, "order:42", time.Hour)
+	_, _ = manager.Acquire(ctx, "order:42", 30*time.Second)
 	for info, err := range manager.Locks(ctx, "order:*") {
 		if err == nil && len(info.Holders) > 0 {
 			err = manager.Break(ctx, strings.TrimPrefix(info.Key, manager.Prefix()), info.Holders[0].ID)
@@ -87,11 +87,11 @@ func ExampleWithSteal() {
 	defer next.Close()
 	ctx := context.Background()
 
-	held, _ := old.Acquire(ctx, "printer", time.Hour)
-	_, err := next.TryLock(ctx, "printer", time.Hour)
+	held, _ := old.Acquire(ctx, "printer", 30*time.Second)
+	_, err := next.TryLock(ctx, "printer", 30*time.Second)
 	var taken *redislock.HeldError
 	if errors.As(err, &taken) && len(taken.Info.Holders) > 0 {
-		lock, err := next.Acquire(ctx, "printer", time.Hour, redislock.WithSteal(taken.Info.Holders[0].ID))
+		lock, err := next.Acquire(ctx, "printer", 30*time.Second, redislock.WithSteal(taken.Info.Holders[0].ID))
 		fmt.Println("taken over:", err)
 		defer lock.Unlock()
 	}

@@ -19,10 +19,10 @@ func ExampleWithMinHold() {
 	defer manager.Close()
 
 	for range 2 { // processes
-		ran, err := manager.TryDo(context.Background(), "report", time.Hour, func(context.Context) error {
+		ran, err := manager.TryDo(context.Background(), "report", 30*time.Second, func(context.Context) error {
 			fmt.Println("sending the report")
 			return nil
-		}, redislock.WithMinHold(30*time.Second))
+		}, redislock.WithAutoRenew(time.Hour), redislock.WithMinHold(30*time.Second))
 		fmt.Println(ran, err)
 	}
 	// Output:
@@ -73,13 +73,13 @@ func ExampleLockManager_Resume() {
 	defer worker.Close()
 	ctx := context.Background()
 
-	lock, _ := web.Acquire(ctx, "account:42", time.Minute)
+	lock, _ := web.Acquire(ctx, "account:42", 30*time.Second)
 	defer lock.Unlock() // which does nothing once the lock is detached
 	job := lock.Handle()
 	fmt.Println(lock.Detach())
 
 	for range 2 { // the job is delivered twice
-		resumed, err := worker.Resume(ctx, job, time.Minute)
+		resumed, err := worker.Resume(ctx, job, 30*time.Second)
 		if err != nil {
 			fmt.Println("the handle is used up:", errors.Is(err, redislock.ErrNotHeld))
 			continue

@@ -16,15 +16,15 @@ func ExampleHeldError() {
 	billing, _ := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	defer billing.Close()
 
-	lock, _ := billing.Acquire(context.Background(), "order:42", time.Minute)
+	lock, _ := billing.Acquire(context.Background(), "order:42", 30*time.Second)
 	defer lock.Unlock()
-	_, err := billing.TryLock(context.Background(), "order:42", time.Minute)
+	_, err := billing.TryLock(context.Background(), "order:42", 30*time.Second)
 	var held *redislock.HeldError
 	if errors.As(err, &held) && len(held.Info.Holders) > 0 {
 		holder := held.Info.Holders[0]
-		fmt.Println(holder.Owner, "has it for less than", holder.Left.Round(time.Minute))
+		fmt.Println(holder.Owner, "has it for less than", holder.Left.Round(30*time.Second))
 	}
-	// Output: billing has it for less than 1m0s
+	// Output: billing has it for less than 30s
 }
 
 func ExampleLockManager_Inspect() {
@@ -33,7 +33,7 @@ func ExampleLockManager_Inspect() {
 	manager, _ := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	defer manager.Close()
 
-	lock, _ := manager.Acquire(context.Background(), "order:42", time.Minute)
+	lock, _ := manager.Acquire(context.Background(), "order:42", 30*time.Second)
 	info, err := manager.Inspect(context.Background(), "order:42")
 	if err != nil {
 		panic(err)
@@ -53,7 +53,7 @@ func ExampleLockManager_Locks() {
 	manager, _ := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	defer manager.Close()
 
-	lock, _ := manager.Acquire(context.Background(), "order:42", time.Minute)
+	lock, _ := manager.Acquire(context.Background(), "order:42", 30*time.Second)
 	defer lock.Unlock()
 	for info, err := range manager.Locks(context.Background(), "order:*") {
 		if err != nil {

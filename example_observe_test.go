@@ -18,12 +18,12 @@ func ExampleWithObserver() {
 		fmt.Println(e.Kind, e.Key, e.Err)
 	})))
 
-	lock, err := manager.Acquire(context.Background(), "order:42", time.Minute)
+	lock, err := manager.Acquire(context.Background(), "order:42", 30*time.Second)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	_, _ = manager.TryLock(context.Background(), "order:42", time.Minute) // taken
+	_, _ = manager.TryLock(context.Background(), "order:42", 30*time.Second) // taken
 	_ = lock.Unlock()
 	_ = manager.Close() // waits until the observer was told of all
 	// Output:
@@ -42,7 +42,7 @@ func ExampleLockManager_Stats() {
 	}))
 	defer manager.Close()
 
-	lock, err := manager.Acquire(context.Background(), "order:42", time.Minute)
+	lock, err := manager.Acquire(context.Background(), "order:42", 30*time.Second)
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -70,13 +70,13 @@ func ExampleWithSlowWait() {
 		redislock.WithLogger(slog.New(warnings)), redislock.WithSlowWait(2*time.Second))
 	defer manager.Close()
 
-	lock, err := manager.Acquire(context.Background(), "order:42", time.Minute)
+	lock, err := manager.Acquire(context.Background(), "order:42", 30*time.Second)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	defer lock.Unlock()
-	_, err = manager.Acquire(context.Background(), "order:42", time.Minute, redislock.WithWaitTimeout(4*time.Second))
+	_, err = manager.Acquire(context.Background(), "order:42", 30*time.Second, redislock.WithWaitTimeout(4*time.Second))
 	fmt.Println(err)
 	// Output:
 	// msg="redislock: a caller has waited a long time" key=order:42 place=1

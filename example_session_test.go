@@ -21,14 +21,14 @@ func ExampleLockManager_Session() {
 	both.Add(2)
 	transfer := func(from, to string) error {
 		ctx := manager.Session(context.Background())
-		first, err := manager.Acquire(ctx, from, time.Minute)
+		first, err := manager.Acquire(ctx, from, 30*time.Second)
 		if err != nil {
 			return err
 		}
 		defer first.Unlock()
 		both.Done()
 		both.Wait() // until the other one has its first account too
-		second, err := manager.Acquire(ctx, to, time.Minute)
+		second, err := manager.Acquire(ctx, to, 30*time.Second)
 		if err != nil {
 			return err
 		}
@@ -57,7 +57,7 @@ func ExampleWithReentry() {
 	defer manager.Close()
 
 	ship := func(ctx context.Context) error {
-		err := manager.Do(ctx, "order:7", time.Minute, func(ctx context.Context) error {
+		err := manager.Do(ctx, "order:7", 30*time.Second, func(ctx context.Context) error {
 			fmt.Println("shipped")
 			return nil
 		}, redislock.WithReentry())
@@ -66,7 +66,7 @@ func ExampleWithReentry() {
 		}
 		return err
 	}
-	err := manager.Do(context.Background(), "order:7", time.Minute, func(ctx context.Context) error {
+	err := manager.Do(context.Background(), "order:7", 30*time.Second, func(ctx context.Context) error {
 		fmt.Println("paid")
 		return ship(ctx)
 	})

@@ -46,20 +46,49 @@ func Example() {
 	// Output: working on order:42
 }
 
+// These are the options of the checklist for production, with Sentinel. The servers need its settings too:
+// https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production.
+func ExampleNewLockManager_production() {
+	client := redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: "main", SentinelAddrs: []string{"a:26379", "b:26379", "c:26379"},
+		DialTimeout: 5 * time.Second, ReadTimeout: time.Second, MaxRetries: -1,
+	})
+	defer client.Close()
+
+	const ttl = 30 * time.Second // of each lock: long enough to survive a failover
+	manager, err := redislock.NewLockManager(client,
+		redislock.WithRestartGuard(ttl),
+		redislock.WithReplicas(1, 500*time.Millisecond), // Sentinel and Cluster only
+	)
+	if err != nil {
+		panic(err)
+	}
+	defer manager.Close()
+
+	// The guard refuses a longer TTL, so long work renews its lease.
+	err = manager.Do(context.Background(), "import", ttl, func(ctx context.Context) error {
+		fmt.Println("importing")
+		return nil
+	}, redislock.WithWaitTimeout(time.Second), redislock.WithAutoRenew(time.Hour))
+	if err != nil {
+		fmt.Println(err) // at first use, and after a restart or a failover, nobody gets a lock for 30 s
+	}
+}
+
 func ExampleLockManager_Lock_deadline() {
 	client, closeAll := connect()
 	defer closeAll()
 	manager, _ := redislock.NewLockManager(client)
 	defer manager.Close()
 
-	first := manager.Lock(context.Background(), "report", time.Minute)
+	first := manager.Lock(context.Background(), "report", 30*time.Second)
 	defer first.Unlock()
 	first.Wait()
 
 	// Wait for one's turn no longer than this.
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
-	second := manager.Lock(ctx, "report", time.Minute)
+	second := manager.Lock(ctx, "report", 30*time.Second)
 	defer second.Unlock()
 	fmt.Println(errors.Is(second.Wait().Err, context.DeadlineExceeded))
 	// Output: true
@@ -71,7 +100,7 @@ func ExampleLockManager_TryLock() {
 	manager, _ := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	defer manager.Close()
 
-	lock, err := manager.TryLock(context.Background(), "nightly-job", time.Minute)
+	lock, err := manager.TryLock(context.Background(), "nightly-job", 30*time.Second)
 	if errors.Is(err, redislock.ErrNotAcquired) {
 		fmt.Println("another instance is at it")
 		return
@@ -80,7 +109,7 @@ func ExampleLockManager_TryLock() {
 		return
 	}
 	defer lock.Unlock()
-	_, err = manager.TryLock(context.Background(), "nightly-job", time.Minute)
+	_, err = manager.TryLock(context.Background(), "nightly-job", 30*time.Second)
 	fmt.Println(err)
 	// Output: redislock: trylock "nightly-job": lock not acquired: held by "billing"
 }
@@ -141,9 +170,9 @@ func ExampleLockManager_Acquire() {
 	manager, _ := redislock.NewLockManager(client, redislock.WithOwner("billing"))
 	defer manager.Close()
 
-	first, _ := manager.Acquire(context.Background(), "report", time.Minute)
+	first, _ := manager.Acquire(context.Background(), "report", 30*time.Second)
 	defer first.Unlock()
-	_, err := manager.Acquire(context.Background(), "report", time.Minute,
+	_, err := manager.Acquire(context.Background(), "report", 30*time.Second,
 		redislock.WithWaitTimeout(2*time.Second)) // of which the context knows nothing
 	fmt.Println(err)
 	// Output: redislock: acquire "report": lock not acquired: its turn did not come within 2s: held by "billing", place 1 in the queue
@@ -156,7 +185,7 @@ func ExampleLockManager_TryDo() {
 	manager, _ := redislock.NewLockManager(client)
 	defer manager.Close()
 
-	ran, err := manager.TryDo(context.Background(), "nightly", time.Minute, func(ctx context.Context) error {
+	ran, err := manager.TryDo(context.Background(), "nightly", 30*time.Second, func(ctx context.Context) error {
 		fmt.Println("cleaning up")
 		return nil
 	})
@@ -173,11 +202,11 @@ func ExampleLockManager_RLock() {
 	defer manager.Close()
 	ctx := context.Background()
 
-	first, second := manager.RLock(ctx, "catalogue", time.Minute), manager.RLock(ctx, "catalogue", time.Minute)
+	first, second := manager.RLock(ctx, "catalogue", 30*time.Second), manager.RLock(ctx, "catalogue", 30*time.Second)
 	defer first.Unlock()
 	defer second.Unlock()
 	fmt.Println("readers:", first.Wait().OK(), second.Wait().OK())
-	_, err := manager.TryLock(ctx, "catalogue", time.Minute)
+	_, err := manager.TryLock(ctx, "catalogue", 30*time.Second)
 	fmt.Println("a writer beside them:", err == nil)
 	// Output:
 	// readers: true true
@@ -191,7 +220,7 @@ func ExampleLock_Downgrade() {
 	defer manager.Close()
 	ctx := context.Background()
 
-	lock, err := manager.Acquire(ctx, "catalogue", time.Minute)
+	lock, err := manager.Acquire(ctx, "catalogue", 30*time.Second)
 	if err != nil {
 		return
 	}
@@ -212,7 +241,7 @@ func ExampleSemaphore_Do() {
 
 	// No more than five exports at a time, over all processes; this one counts for two.
 	exports := manager.Semaphore("exports", 5)
-	err := exports.Do(context.Background(), 2, time.Minute, func(ctx context.Context) error {
+	err := exports.Do(context.Background(), 2, 30*time.Second, func(ctx context.Context) error {
 		fmt.Println("exporting")
 		return nil
 	}, redislock.WithWaitTimeout(time.Second))
@@ -228,7 +257,7 @@ func ExampleLockManager_Shutdown() {
 	defer closeAll()
 	manager, _ := redislock.NewLockManager(client)
 
-	lock, _ := manager.Acquire(context.Background(), "order:42", time.Minute, redislock.WithAutoRenew(time.Hour))
+	lock, _ := manager.Acquire(context.Background(), "order:42", 30*time.Second, redislock.WithAutoRenew(time.Hour))
 	go func() {
 		time.Sleep(50 * time.Millisecond) // the work
 		fmt.Println("work done, lock held:", lock.Err() == nil)

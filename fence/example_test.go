@@ -46,7 +46,7 @@ func Example() {
 	paused, _ := manager.Acquire(ctx, "order:42", 200*time.Millisecond)
 	<-paused.Done() // the lease has run out, and the holder does not notice
 
-	successor, _ := manager.Acquire(ctx, "order:42", time.Minute)
+	successor, _ := manager.Acquire(ctx, "order:42", 30*time.Second)
 	defer successor.Unlock()
 	for _, lock := range []*redislock.Lock{successor, paused} {
 		err := guard.Do(ctx, lock.Key(), lock.Token(), func() error {

@@ -4,12 +4,12 @@
 //	locks := redislocktest.New(t)
 //	service := NewService(locks.LockManager)
 //
-//	locks.Hold("order:42", time.Minute) // somebody else holds the lock
-//	locks.Lose("order:42")              // whoever holds it has lost it
-//	locks.Down()                        // Redis is gone; Up
-//	locks.Slow(time.Hour)               // Redis hangs; Slow(0)
-//	locks.Another()                     // for a second instance of the service
-//	locks.CutOff(instance)              // Redis is gone for that instance alone; Reconnect
+//	locks.Hold("order:42", 30*time.Second) // somebody else holds the lock
+//	locks.Lose("order:42")                 // whoever holds it has lost it
+//	locks.Down()                           // Redis is gone; Up
+//	locks.Slow(time.Hour)                  // Redis hangs; Slow(0)
+//	locks.Another()                        // for a second instance of the service
+//	locks.CutOff(instance)                 // Redis is gone for that instance alone; Reconnect
 //
 // service_test.go has a test for each of them; https://github.com/redislock/redislock/blob/main/docs/testing.md explains
 // one.

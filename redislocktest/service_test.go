@@ -64,7 +64,7 @@ func TestOrderLockedElsewhereIsAConflict(t *testing.T) {
 	locks := redislocktest.New(t)
 	s := &shop{locks: locks, work: quick}
 
-	held := locks.Hold("order:42", time.Minute)
+	held := locks.Hold("order:42", 30*time.Second)
 	if status := order(s); status != http.StatusConflict {
 		t.Errorf("status %d while somebody else holds the lock", status)
 	}

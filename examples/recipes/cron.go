@@ -12,8 +12,8 @@ import (
 // sends the report.
 func nightly(ctx context.Context, locks redislock.Doer, send func(context.Context) error) {
 	ran, err := locks.TryDo(ctx, "report", 10*time.Second, send,
-		redislock.WithAutoRenew(time.Hour), // for as long as it takes, but no longer than that
-		redislock.WithMinHold(time.Minute)) // the clocks of the instances differ by less
+		redislock.WithAutoRenew(time.Hour),    // for as long as it takes, but no longer than that
+		redislock.WithMinHold(30*time.Second)) // the clocks of the instances differ by less
 	if done(err) != nil {
 		slog.Error("report", "begun", ran, "err", err)
 	}
