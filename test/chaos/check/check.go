@@ -216,6 +216,7 @@ type run struct {
 	byKey     map[string][]*op // in the order of the calls
 	pauses    intervals        // of any process
 	log       *aof.Log
+	dates     []date // by step, if the server's clock jumps
 	told      map[[2]string]int
 	report    Report
 }
@@ -237,6 +238,9 @@ func newRun(in Input) *run {
 		return 0, false
 	})
 	r.attach()
+	if !r.steady() {
+		r.dates = r.dateByCallers()
+	}
 	r.report.Operations, r.report.Entries = len(r.ops), len(in.Entries)
 	for _, o := range r.ops {
 		if o.granted != nil {
@@ -280,8 +284,11 @@ func (r *run) mono(ms int64) int64 {
 }
 
 // span returns when a step of the append-only file took place, on
-// CLOCK_MONOTONIC, both inclusive.
+// CLOCK_MONOTONIC, both inclusive. It does not rely on a clock that jumps.
 func (r *run) span(step int) (earliest, latest int64) {
+	if !r.steady() {
+		return r.dates[step].earliest, r.dates[step].latest
+	}
 	from, to := r.log.Span(step)
 	to++ // the server's time is cut off to whole milliseconds
 	return r.mono(from), r.mono(to)

@@ -119,7 +119,7 @@ func (o *op) waits() (from, to int64) {
 // not waiting for it.
 func (r *run) needNotAct(hold *aof.Hold) (from, to int64, ok bool) {
 	from, _ = r.span(hold.Step)
-	to = r.mono(hold.Last())
+	to = r.expiry(hold)
 	if hold.End != 0 {
 		_, end := r.span(hold.EndStep)
 		to = min(to, end)

@@ -158,7 +158,7 @@ func (l *line) join(f *aof.Fact, w *waiter) {
 // isAnswered reports whether the waiter's call may have failed by a step, or had certainly got the lock.
 func (l *line) isAnswered(w *waiter, step int) bool {
 	earliest, latest := l.span(step)
-	return w.op != nil && (w.op.failed != nil && w.op.failed.At <= latest || l.steady() && w.op.granted != nil && w.op.granted.At < earliest)
+	return w.op != nil && (w.op.failed != nil && w.op.failed.At <= latest || w.op.granted != nil && w.op.granted.At < earliest)
 }
 
 func (l *line) leave(w *waiter) {

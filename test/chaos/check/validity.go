@@ -72,7 +72,7 @@ func checkLoss(r *run) {
 			if o.wasLost() {
 				due := valid
 				if o.renew && o.done.ValidUntil == 0 && o.hold != nil {
-					due = max(due, r.mono(o.hold.Last()))
+					due = max(due, r.expiry(o.hold))
 				}
 				r.examined(guarantee, "told in time", 1)
 				r.examined(guarantee, "told at all", 1)
@@ -92,7 +92,7 @@ func checkLoss(r *run) {
 func (r *run) checkTold(o *op, valid int64) {
 	due := valid + r.Slack.Nanoseconds()
 	if o.renew && o.hold != nil {
-		due = max(due, r.mono(o.hold.Last())+r.Slack.Nanoseconds())
+		due = max(due, r.expiry(o.hold)+r.Slack.Nanoseconds())
 	}
 	// A process that stands still is told when it runs again.
 	for pause := o.process.pauses.overlap(valid, due); pause > 0; {

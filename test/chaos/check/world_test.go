@@ -14,7 +14,8 @@ import (
 // world is a Redis and some processes that use it as the library does, in
 // imagined time: it leaves the events and entries of a run in which all is well.
 type world struct {
-	now     int64 // CLOCK_MONOTONIC, ns
+	now     int64         // CLOCK_MONOTONIC, ns
+	ahead   time.Duration // of the server's clock
 	events  []history.Event
 	entries []aof.Entry
 	step    int
@@ -59,7 +60,7 @@ func (w *world) input() check.Input {
 	}
 }
 
-func (w *world) wall() int64 { return (w.now + wallMinusMono) / 1e6 }
+func (w *world) wall() int64 { return (w.now + wallMinusMono + int64(w.ahead)) / 1e6 }
 
 // pass lets time go by; whoever believed in a lease that ends is told in time.
 func (w *world) pass(ms int64) {
