@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,16 +60,38 @@ func TestReadmeCrontabLetsAStoppedJobCleanUp(t *testing.T) {
 	require.True(t, free(t, client, "nightly-backup"))
 }
 
+// readmeSteps returns the README's script for a job of two steps.
+func readmeSteps(t *testing.T) string {
+	t.Helper()
+	return inReadme(t, ".*`-c '(.*backup && upload)'`.*")[1]
+}
+
 func TestReadmeStepsLetAStoppedStepCleanUp(t *testing.T) {
 	s, _, _ := serve(t)
 	limit, call := crontab(t)
-	steps := inReadme(t, ".*`-c '(.*backup && upload)'`.*")[1]
-	steps = strings.NewReplacer("backup", `sh -c "$0"`, "upload", "echo upload").Replace(steps)
+	steps := strings.NewReplacer("backup", `sh -c "$0"`, "upload", "echo upload").Replace(readmeSteps(t))
 	const backup = `trap 'sleep 1; echo clean; exit 0' TERM; echo begun; while :; do sleep 0.05; done` // longer than --grace
 	p := s.script(t, "exec "+limit+call+`sh -c "$0" "$1"`, steps, backup)
 	p.line()
 	p.signal(syscall.SIGALRM) // tells timeout that the time is up
 	require.Equal(t, "clean\n", p.output(124))
+}
+
+// The step's script dies of the signal, and leaves its tool behind. A process in a session of its own is signalled after
+// the tool, and so tells it when no second signal can come any more.
+func TestReadmeStepsSignalAToolOnce(t *testing.T) {
+	const (
+		backup = `trap 'until [ -e "$0.got" ]; do sleep 0.01; done; exit 1' TERM
+			setsid sh -c "$1" "$0" & sh -c "$2" "$0" & wait`
+		apart = `trap ': >"$0.last"; exit' TERM; echo ready; for i in $(seq 600); do sleep 0.1; done`
+		tool  = `trap 'echo TERM; : >"$0.got"' TERM; echo ready; until [ -e "$0.last" ]; do sleep 0.01; done; echo done`
+	)
+	s, _, _ := serve(t)
+	steps := strings.NewReplacer("backup", `sh -c "$0" "$@"`, "upload", "echo upload").Replace(readmeSteps(t))
+	p := s.start(t, "run", "--ttl", "1m", "--grace", "20s", "key", "--", "sh", "-c", steps, backup, filepath.Join(t.TempDir(), "file"), apart, tool)
+	require.Equal(t, []string{"ready", "ready"}, []string{p.line(), p.line()})
+	p.signal(syscall.SIGTERM)
+	require.Equal(t, "TERM\ndone\n", p.output(codeSignal+int(syscall.SIGTERM)))
 }
 
 func TestOnlyAStepInsideTheCommandIsSkippedWithIt(t *testing.T) {
