@@ -51,7 +51,7 @@ func TestOneInstanceStartsTheRunAfterALag(t *testing.T) {
 		"all at once":            {lag: 1200 * time.Millisecond},
 		"between two tries":      {lag: 3 * time.Second, skew: 600 * time.Millisecond},
 		"another is first":       {lag: 550 * time.Millisecond, skew: 600 * time.Millisecond},
-		"a stall and then a lag": {stall: 13 * time.Second, lag: 16 * time.Second},
+		"a stall and then a lag": {stall: 13 * time.Second, lag: 17 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
