@@ -17,6 +17,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
+// G22: the new master has never heard of the holder.
 func TestGuardPreventsOverlapWhenFailoverLosesAnAcquisition(t *testing.T) {
 	inBothModes(t, func(t *testing.T, s *site) {
 		first := harness.Acquire(t, s.Another(t).Manager, "key", maxTTL, redislock.WithAutoRenew(time.Hour))
