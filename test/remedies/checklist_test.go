@@ -28,9 +28,11 @@ var (
 	alone      = setup{keeping.redis, []redislock.Option{redislock.WithRestartGuard(checklistTTL)}, checklistTTL}
 	replicated = withTTL(checklistTTL)
 
-	// What is left of the latter without one of its parts.
+	// What is left of the latter without some of its parts.
 	noGuard       = setup{replicated.redis, confirmed.options, checklistTTL}
 	noMinReplicas = setup{keeping.redis, replicated.options, checklistTTL}
+	noWait        = setup{replicated.redis, alone.options, checklistTTL}
+	noOptions     = setup{replicated.redis, nil, checklistTTL}
 )
 
 func withTTL(ttl time.Duration) setup {
@@ -48,9 +50,9 @@ func TestChecklistHasTheStagedValues(t *testing.T) {
 		fmt.Sprintf("const ttl = %d * time.Second", checklistTTL/time.Second),
 		"WithRestartGuard(ttl)",
 		fmt.Sprintf("WithReplicas(%d, %d*time.Millisecond)", confirmations, confirmWithin.Milliseconds()),
-		fmt.Sprintf("`repl-diskless-sync-delay %d`", syncDelay),
-		fmt.Sprintf("`sentinel down-after-milliseconds main %d`", downAfter.Milliseconds()),
-		fmt.Sprintf("`cluster-node-timeout %d`", downAfter.Milliseconds()),
+		fmt.Sprintf("\nrepl-diskless-sync-delay %d\n", syncDelay),
+		fmt.Sprintf("\nsentinel down-after-milliseconds main %d\n", downAfter.Milliseconds()),
+		fmt.Sprintf("\ncluster-node-timeout %d\n", downAfter.Milliseconds()),
 		fmt.Sprintf("doctor --restart-guard %v --replicas %d ", checklistTTL, confirmations),
 	} {
 		require.Contains(t, section, text)

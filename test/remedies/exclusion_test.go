@@ -130,6 +130,28 @@ var freeze fault = func(t *testing.T, s *site) bool {
 	return twice
 }
 
+// A master is replaced while it is frozen, and wakes in a partition. It finds an old acknowledgement in its buffers, and
+// counts that replica for another min-replicas-max-lag. Without one it would take writes only until its next count, which
+// may come before the first request.
+var wakesCutOff fault = func(t *testing.T, s *site) bool {
+	require.NoError(t, take(t, s.holder, key, s.ttl).Unlock()) // which waits for the guard's first pause
+	require.NoError(t, s.master.Freeze())
+	s.stallReplicas(t)
+	s.isolate(true)
+	s.awaitPromotion(t)
+	rightful := take(t, s.rival, key, s.ttl, renewed)
+
+	require.NoError(t, s.master.Thaw())
+	twice := false
+	compete := func() { twice = twice || bothHeld(rightful, try(s.holder, key, s.ttl)) }
+	for woke := time.Now(); time.Since(woke) < downAfter; time.Sleep(50 * time.Millisecond) {
+		compete()
+	}
+	s.isolate(false)
+	s.untilDemoted(t, compete)
+	return twice
+}
+
 // keyIsDeleted reports whether the first holder can still extend its lock, after its key was deleted and taken again.
 func keyIsDeleted(firstValue, secondValue string) stage {
 	return func(t *testing.T) bool {

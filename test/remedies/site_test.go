@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,6 +46,7 @@ func (s setup) args() (args []string) {
 type site struct {
 	master   *redisserver.Server
 	replicas []*redis.Client
+	front    *redistest.Proxy // through which they reach the master
 	ttl      time.Duration
 
 	// The holder reaches the servers through its ways, and learns of no failover. The rival does.
@@ -86,8 +88,8 @@ func quorum(t *testing.T, c setup) *site {
 func sentinel(t *testing.T, c setup) *site {
 	servers := redistest.StartSentinels(t, 2, 3)
 	s := &site{ttl: c.lease(), master: servers.Master}
-	front := redistest.StartProxy(t, s.master.Addr)
-	host, port := hostAndPort(t, front.Addr)
+	s.front = redistest.StartProxy(t, s.master.Addr)
+	host, port := hostAndPort(t, s.front.Addr)
 	var sentinels []*redis.SentinelClient
 	for _, addr := range servers.Addrs() {
 		client := redis.NewSentinelClient(&redis.Options{Addr: addr})
@@ -114,7 +116,7 @@ func sentinel(t *testing.T, c setup) *site {
 		})
 	}
 
-	s.isolate = func(on bool) { silence(front, on) }
+	s.isolate = func(on bool) { silence(s.front, on) }
 	s.holder = newManager(t, clientOf(t, s.addWay(t, s.master).Addr), c.options...)
 	s.rival = newManager(t, servers.Client(func(o *redis.FailoverOptions) {
 		o.DialTimeout, o.ReadTimeout, o.MaxRetries = 5*time.Second, time.Second, -1
@@ -140,10 +142,10 @@ func cluster(t *testing.T, c setup) *site {
 		configure(t, node, c.redis)
 		bus, announced = append(bus, proxy), append(announced, "@"+port)
 	}
-	front := redistest.StartProxy(t, s.master.Addr)
-	_, port := hostAndPort(t, front.Addr)
+	s.front = redistest.StartProxy(t, s.master.Addr)
+	_, port := hostAndPort(t, s.front.Addr)
 	configure(t, s.master, map[string]string{"cluster-announce-port": port})
-	announced = append(announced, front.Addr)
+	announced = append(announced, s.front.Addr)
 	for _, node := range servers.Servers {
 		client := servers.Node(node)
 		await(t, "the node knows all proxies", func() bool {
@@ -158,7 +160,7 @@ func cluster(t *testing.T, c setup) *site {
 	id := []byte(do(t, s.master, "cluster", "myid").(string))
 	fromMaster := func(message []byte) bool { return len(message) > sender && bytes.HasPrefix(message[sender:], id) }
 	s.isolate = func(on bool) {
-		silence(front, on)
+		silence(s.front, on)
 		silence(bus[0], on)
 		for _, proxy := range bus[1:] {
 			if on {
@@ -204,6 +206,22 @@ func (s *site) cutOffHolder() {
 	for _, way := range s.ways {
 		way.Silent.Store(true)
 	}
+}
+
+// stallReplicas lets one more acknowledgement through to the master, and then blocks the replicas' connections. So the
+// master does not learn that they hang up, as on a network that drops packets. A silent proxy alone would tell it.
+func (s *site) stallReplicas(t *testing.T) {
+	var acks atomic.Int64
+	stall := func(piece []byte) bool {
+		if !bytes.Contains(piece, []byte("REPLCONF")) || acks.Add(1) == 1 {
+			return false
+		}
+		<-t.Context().Done()
+		return true
+	}
+	s.front.Swallows.Store(&stall)
+	defer s.front.Swallows.Store(nil)
+	await(t, "each replica's connection is blocked", func() bool { return int(acks.Load()) > len(s.replicas) })
 }
 
 func silence(p *redistest.Proxy, on bool) {

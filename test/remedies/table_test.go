@@ -47,6 +47,7 @@ func table() []row {
 	closingGuarded := rollingRestart{options: guarded.options, ttl: ttl, lock: renewing}
 	vanishing := rollingRestart{ttl: 45 * time.Second, lock: renewing, vanish: true}
 	vanishingUnrenewed := rollingRestart{ttl: time.Hour, vanish: true}
+	restSuffices := says("failover.md", "the rest of the checklist still covers a crash, a failover and a partition")
 	const wait = 3 * time.Second
 
 	return []row{
@@ -55,14 +56,23 @@ func table() []row {
 		compare("Sentinel, failover", checklist("Sentinel"), lostExtension, sentinel, noGuard, replicated),
 		compare("Sentinel, partition", checklist("Sentinel"), partition, sentinel, noMinReplicas, replicated),
 		compare("Sentinel, freeze", checklist("Sentinel"), freeze, sentinel, defaults, replicated),
+		compare("Sentinel, waking cut off", checklist("Sentinel"), wakesCutOff, sentinel, noWait, replicated),
 		compare("cluster, crash", checklist("Cluster"), crash, cluster, defaults, replicated),
 		compare("cluster, failover", checklist("Cluster"), lostExtension, cluster, noGuard, replicated),
 		compare("cluster, partition", checklist("Cluster"), partition, cluster, noGuard, replicated),
 		compare("cluster, freeze", checklist("Cluster"), freeze, cluster, defaults, replicated),
+		compare("cluster, waking cut off", checklist("Cluster"), wakesCutOff, cluster, noWait, replicated),
 		compare("quorum, crash in a partition", checklist("a quorum"), crash, quorum, defaults, alone),
 		{"Sentinel, TTL", checklist("Sentinel"), masterDies.on(sentinel, withTTL(short)), inTime(masterDies.on(sentinel, replicated))},
 		{"cluster, TTL", checklist("Cluster"), masterDies.on(cluster, withTTL(short)), inTime(masterDies.on(cluster, replicated))},
 		{"Sentinel, planned failover", checklist("Sentinel"), plannedFailover(defaultSyncDelay), inTime(plannedFailover(syncDelay))},
+
+		compare("Sentinel, no WAIT, crash", restSuffices, crash, sentinel, noOptions, noWait),
+		compare("Sentinel, no WAIT, failover", restSuffices, lostAcquisition, sentinel, noOptions, noWait),
+		compare("Sentinel, no WAIT, partition", restSuffices, partition, sentinel, alone, noWait),
+		compare("cluster, no WAIT, crash", restSuffices, crash, cluster, noOptions, noWait),
+		compare("cluster, no WAIT, failover", restSuffices, lostAcquisition, cluster, noOptions, noWait),
+		compare("cluster, no WAIT, partition", restSuffices, partition, cluster, noOptions, noWait),
 
 		{"paused holder", limit("the holder is paused", "only fencing"),
 			lostUpdate(oneServer, paused, unfenced), lostUpdate(oneServer, paused, fenced)},
