@@ -26,11 +26,24 @@ var guardPeer = contender{
 
 var replicasPeer = contender{
 	name: "redislock, guard and WithReplicas", role: variant, advised: true, replicas: 2,
-	open:    openGuarded(redislock.WithReplicas(1, 500*time.Millisecond)),
+	open:    openGuarded(redislock.WithReplicas(1, replicaTimeout)),
 	best:    always(settings{}),
-	why:     "It waits for one of two real replicas, which are as far from the master as the client is. They run only for this variant.",
+	why:     "It waits for one of two real replicas, which are as far from the master as the client is. They run only for those who wait for them.",
 	inRedis: same,
 }
+
+// waitPeer is the simplest lock that a replica confirms.
+var waitPeer = contender{
+	name: "SET NX and WAIT", role: floor, polling: true, advised: true, replicas: replicasPeer.replicas,
+	open: openRaw,
+	best: always(settings{pool: 64, poll: 2 * time.Millisecond, wait: true}),
+	why: "Both go in one pipeline, with the same replicas as for `WithReplicas`. Waiters poll every 2 ms, and a release waits for no replica. " +
+		"It has no token and no restart guard.",
+	inRedis: same,
+}
+
+// replicaTimeout is how long an acquisition waits for a replica.
+const replicaTimeout = 500 * time.Millisecond
 
 // openGuarded opens peers with a restart guard whose pause is over.
 func openGuarded(options ...redislock.Option) opener {
@@ -94,12 +107,21 @@ func (s *site) removeReplicas() error {
 
 // checklistFigures are the rows of the table. The advised contenders take part in their scenarios.
 var checklistFigures = []headlineFigure{
-	{readmeService, waitFigure("hot", 99), "the service: hot key, 99th percentile, ms", 1000},
+	{readmeService, waitFigure("hot", 99), "+ 1 ms, the service: hot key, 99th percentile, ms", 1000},
 	{readmeService, waitFigure("free", 50), "free key, median, ms", 1000},
 	{readmeService, "server-us/pair", "master's CPU per lock, µs", 1},
 	{oneKeyOfSixteen, "pairs/s", "one key, 16 managers: locks per second", 1},
-	{"contended/1x64@1ms", "pairs/s", "one key, 64 callers of one manager", 1},
+	{"contended/1x64@1ms", "pairs/s", "one key, 64 callers of one manager: locks per second", 1},
+	{farService, waitFigure("hot", 99), "+ 2.3 ms, the service: hot key, 99th percentile, ms", 1000},
+	{farService, waitFigure("hot", 50), "hot key, median, ms", 1000},
+	{"contended/16x1@2.3ms", "pairs/s", "one key, 16 managers: locks per second", 1},
+	{"contended/16x1@2.3ms", "acquire-p99-us", "their wait, 99th percentile, ms", 1000},
+	{"uncontended/16@2.3ms", "pairs/s", "16 goroutines, a key each: locks per second", 1},
+	{"uncontended/64@2.3ms", "pairs/s", "64 goroutines", 1},
 }
+
+// farService brings the hot keys close to their capacity, if each lock waits for a replica.
+var farService = atRoundTrip(serviceName(lightRate), far)
 
 const oneKeyOfSixteen = "contended/16x1@1ms"
 
@@ -107,12 +129,11 @@ func measuresChecklist(scenario string) bool {
 	return slices.ContainsFunc(checklistFigures, func(f headlineFigure) bool { return f.scenario == scenario })
 }
 
-// checklist returns the table that docs/performance.md shows.
+// checklist returns the table that docs/performance.md shows. The summary on that page names the run.
 func (r *results) checklist() string {
 	d := r.document()
-	libraries := append(slices.Clip(inReadme), replicasPeer.name)
-	d.table(append([]string{nameOfWay(readmeService)}, libraries...), d.figureRows(libraries, checklistFigures))
-	d.text("%s Redis %s, %d cores (%s).", r.course(), r.Redis, r.CPUs, r.CPU)
+	libraries := append(slices.Clip(inReadme), replicasPeer.name, waitPeer.name)
+	d.table(append([]string{""}, libraries...), d.figureRows(libraries, checklistFigures))
 	return d.String()
 }
 

@@ -57,7 +57,8 @@ var usualWays = []struct {
 		"uncontended/1", "uncontended/16", "uncontended/256", "contended/1x64", "contended/8x8", "contended/16x1",
 		"contended/8x8-shuffled", "keys/64x4", "permits/5of16", "quorum/16", "quorum/4x4", "cluster/16", "cluster/8x8",
 	}},
-	{far, defaultRounds, append([]string{string(ofService), "contended/8x8"}, uncontendedAt(0)...)},
+	{far, defaultRounds, []string{string(ofService)}},
+	{far, 3, append([]string{"contended/8x8", "contended/16x1"}, uncontendedAt(0)...)},
 }
 
 // uncontendedAt returns the names of the scenarios with a key for each goroutine.

@@ -83,7 +83,7 @@ func TestScenarioSelectionForEachRTT(t *testing.T) {
 
 	for _, s := range more {
 		want := 3
-		if s.roundTrip == far || s.name == readmeService {
+		if kindOf(s.name) == ofService {
 			want = defaultRounds
 		}
 		require.Equal(t, want, s.roundsOf(defaultRounds), s.name)

@@ -108,6 +108,7 @@ type settings struct {
 	flush time.Duration // rueidis: delay of a flush, so that it holds more
 	next  time.Duration // rueidislock: an attempt's time-out
 	token bool          // the floor: draws one
+	wait  bool          // the floor: waits for a replica
 
 	timeout time.Duration // go-redis' for one of several servers, without retries
 	fast    bool          // redsync: WithFailFast, a majority's answers are enough
@@ -140,7 +141,7 @@ func contenders() []contender {
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), redsyncUntuned,
-		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, replicasPeer, impatientPeer,
+		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, replicasPeer, waitPeer, impatientPeer,
 	}
 }
 

@@ -63,6 +63,9 @@ func (p *rawProcess) Acquire(ctx context.Context, key string) (func() error, err
 }
 
 func (p *rawProcess) set(ctx context.Context, key, value string) (bool, error) {
+	if p.settings.wait {
+		return p.setAndWait(ctx, key, value)
+	}
 	if !p.settings.token {
 		return p.commands.SetNX(ctx, key, value, p.ttl).Result()
 	}
@@ -78,6 +81,22 @@ func (p *rawProcess) set(ctx context.Context, key, value string) (bool, error) {
 	_, err := pipe.Exec(ctx)
 	return set.Val(), err
 }
+
+// setAndWait takes the key and has a replica confirm that, in one request.
+func (p *rawProcess) setAndWait(ctx context.Context, key, value string) (bool, error) {
+	pipe := p.commands.Pipeline()
+	set := pipe.SetNX(ctx, key, value, p.ttl)
+	wait := pipe.Do(ctx, "wait", 1, replicaTimeout.Milliseconds())
+	if _, err := pipe.Exec(ctx); err != nil || !set.Val() {
+		return false, err
+	}
+	if wait.Val() == int64(0) {
+		return false, errors.Join(errUnconfirmed, p.release(key, value))
+	}
+	return true, nil
+}
+
+var errUnconfirmed = errors.New("no replica has confirmed the lock")
 
 func (p *rawProcess) release(key, value string) error {
 	n, err := ownerDelete.Run(context.Background(), p.commands, []string{key}, value).Int()

@@ -220,7 +220,7 @@ func TestReadmeShowsAServiceWithOneMillisecondAdded(t *testing.T) {
 	r := someService("service/1000@1ms")
 	r.Samples = append(r.Samples, sample{Scenario: readmeService, Peer: guardPeer.name, Figures: figures{waitFigure("hot", 99): 120_000}})
 	require.Contains(t, r.readme(), "hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – |\n")
-	require.Contains(t, r.checklist(), "hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – |\n")
+	require.Contains(t, r.checklist(), "hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – | – |\n")
 	guard := find(t, r.Samples.targets(), "WithRestartGuard, + 1 ms, hot key")
 	require.Equal(t, "1.21", guard.ratio)
 	require.False(t, guard.reached)

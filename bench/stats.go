@@ -122,10 +122,14 @@ const backlog = 2500 * time.Microsecond
 
 // state returns failed, saturated, or "".
 func (s samples) state(scenario, peer string) string {
+	roundTrip := s.ping(scenario)
+	if peer == replicasPeer.name || peer == waitPeer.name {
+		roundTrip *= 2 // by way of a replica
+	}
 	switch rounds := s.rounds(scenario, peer); {
 	case rounds != nil && !slices.ContainsFunc(rounds, func(one sample) bool { return one.Failure == "" }):
 		return failed
-	case s.of(scenario, peer, waitFigure("free", 50)).median > s.ping(scenario)+micros(backlog):
+	case s.of(scenario, peer, waitFigure("free", 50)).median > roundTrip+micros(backlog):
 		return saturated
 	}
 	return ""

@@ -9,6 +9,7 @@ import (
 // targets says which targets were reached.
 func (d *document) targets() {
 	var rows [][]string
+	met := 0
 	for _, v := range d.samples.targets() {
 		reached := "**no**"
 		switch {
@@ -18,10 +19,12 @@ func (d *document) targets() {
 			reached = "not measured"
 		case v.reached:
 			reached = "yes"
+			met++
 		}
 		rows = append(rows, []string{v.target, v.ours, v.against, v.ratio, reached})
 	}
 	d.title("Targets")
+	d.text("The run reached %d of these %d targets.", met, len(rows))
 	d.text("A ratio is that of the two medians. The lowest and highest ratio within a round follow in brackets.")
 	d.table([]string{"target", "ours", "against", "ratio", "reached"}, rows)
 }
