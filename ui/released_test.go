@@ -19,7 +19,7 @@ import (
 	redislockui "github.com/redislock/redislock/ui"
 )
 
-// The routes and JSON fields in this file were released up to c9e1fba9. Others may be added, but these may not change.
+// The routes and JSON fields in this file were released up to b4a06f1a. Others may be added, but these may not change.
 
 // request returns the answer to a request that lasts at most half a second.
 func request(t *testing.T, page http.Handler, method, path string) *httptest.ResponseRecorder {
@@ -66,6 +66,19 @@ func TestReleasedRoutesStillExist(t *testing.T) {
 			}
 		}
 		require.JSONEq(t, "[]", get(page, "/locks.json").Body.String())
+	})
+}
+
+func TestReleasedTokenFieldStillBreaksALock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page, locks := breakable(t)
+		hold(t, locks.LockManager, "key")
+		info, err := locks.Inspect(t.Context(), "key")
+		require.NoError(t, err)
+		order := fmt.Sprintf(`{"key": "key", "holder": %q, "reason": "it hangs", "token": %q}`, info.Holders[0].ID, breakToken)
+		answer := httptest.NewRecorder()
+		page.ServeHTTP(answer, httptest.NewRequest(http.MethodPost, "/break", strings.NewReader(order)))
+		require.Equal(t, http.StatusNoContent, answer.Code, answer.Body.String())
 	})
 }
 
