@@ -28,7 +28,7 @@ func transfer(ctx context.Context, m *redislock.LockManager, from, to string, mo
 }
 
 func credit(ctx context.Context, m *redislock.LockManager, account string, add func() error) error {
-	err := m.Do(ctx, account, time.Minute, func(context.Context) error {
+	err := m.Do(ctx, account, 30*time.Second, func(context.Context) error {
 		return add()
 	}, redislock.WithReentry())
 	if errors.Is(err, redislock.ErrNotReleased) {
@@ -38,7 +38,7 @@ func credit(ctx context.Context, m *redislock.LockManager, account string, add f
 }
 
 func importRows(ctx context.Context, m *redislock.LockManager, accounts []string, add func() error) error {
-	return m.Do(ctx, "import", time.Minute, func(ctx context.Context) error {
+	return m.Do(ctx, "import", 30*time.Second, func(ctx context.Context) error {
 		var rows sync.WaitGroup
 		errs := make([]error, len(accounts))
 		for i, account := range accounts {
