@@ -35,16 +35,19 @@ func (l *Lock) acquireAll() {
 	if reason == nil {
 		return
 	}
-	bounded, cancel := context.WithTimeout(context.Background(), rollbackTimeout)
-	defer cancel()
+	deadline := time.Now().Add(rollbackTimeout)
 	table.Mu.Lock()
-	if mk.ctx.Err() != nil {
+	if over := mk.overtime; over != nil {
+		n, reason, deadline = over.missing, over.err(), over.began.Add(rollbackTimeout)
+	} else if mk.ctx.Err() != nil {
 		var last, refusal error
 		if n < len(mk.locks) {
 			last, refusal = mk.locks[n].Failure(), mk.locks[n].Refusal()
 		}
 		reason = mk.cancelCause(last, refusal)
 	}
+	bounded, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
 	released := table.releaseAll(mk.locks)
 	table.UnlockMuAndSend(bounded, rollbackTimeout)
 	_ = table.awaitReleases(bounded, 0, released) // failures are logged, and the manager keeps trying
@@ -91,22 +94,6 @@ func (l *Lock) acquireParts() (missing int, reason error) {
 			return missing, nil
 		}
 	}
-}
-
-// limitWaitForParts makes the call give up when its WithWaitTimeout is over, unless stop is called first. The timeout bounds
-// the wait for others, so it must not end the first attempt.
-func (l *Lock) limitWaitForParts() (stop func()) {
-	d := l.Options.Wait
-	if d == 0 {
-		return func() {}
-	}
-	timeout := errs.Causes(errs.ErrNotAcquired, fmt.Errorf("its turn did not come within %v", d))
-	left := d - time.Since(l.Began)
-	if left <= 0 {
-		l.multiKey.end(timeout)
-	}
-	timer := time.AfterFunc(left, func() { l.multiKey.end(timeout) })
-	return func() { timer.Stop() }
 }
 
 // requestAll requests all keys in chunks, the first of the given size, and moves l to Held if it gets every key.

@@ -128,6 +128,9 @@ func (l *Lock) waitsForRedis() bool {
 	return p.InFlight && !p.Waits && l.Line.Contended.IsZero()
 }
 
+// IsConfirming reports whether the turn of a call that waits in line has come, and is being confirmed.
+func (l *Lease) IsConfirming() bool { return !l.Try && l.InRedis().Driver.Progress().Confirming }
+
 // abandonWait abandons a lock whose context or wait timeout ended before it got the key. If the key is known to be
 // taken, the error names the holder.
 func (l *Lock) abandonWait(reason error) {

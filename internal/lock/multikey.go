@@ -37,6 +37,7 @@ type multiKey struct {
 	locks []*Lock // the parts for the first keys: the held ones, then the requested ones
 
 	nextExpiryCheck time.Time // no part expires before this time; guarded by the manager's mutex
+	overtime        *overtime // nil unless the call has outlasted its WithWaitTimeout; guarded likewise
 }
 
 // A cancelReason is the cause of a multiKey's context if the library, not the caller, has cancelled it.
@@ -52,11 +53,16 @@ func (mk *multiKey) cancelCause(last, refusal error) error {
 	if !ok {
 		return errs.WithDetails(errs.FromContext(mk.ctx, last), refusal)
 	}
-	reason := own.error
+	return own.with(last, refusal)
+}
+
+// with adds the details that cancelCause describes.
+func (r cancelReason) with(last, refusal error) error {
+	reason := r.error
 	if last != nil {
 		reason = errs.Causes(reason, last)
 	}
-	if errors.Is(own.error, errs.ErrNotAcquired) {
+	if errors.Is(r.error, errs.ErrNotAcquired) {
 		return errs.WithDetails(reason, refusal)
 	}
 	return reason

@@ -97,6 +97,18 @@ func (l *Lease) Abandon(reason error) {
 	l.leaveGroup()
 }
 
+// Fail abandons a waiting lease whose acquire has failed. A call whose wait has timed out meanwhile keeps that error.
+func (l *Lease) Fail(reason error) {
+	for _, x := range append(l.Members(), l) {
+		if x.state == Waiting && x.Refusal() != nil {
+			x.Abandon(x.Refusal())
+		}
+	}
+	if l.state == Waiting {
+		l.Abandon(reason)
+	}
+}
+
 // End moves a held or lost lease to Leaving, on behalf of Unlock.
 func (l *Lease) End() {
 	was := l.state
