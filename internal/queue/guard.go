@@ -146,7 +146,7 @@ func (s *shard) readCheck(c *markerCheck, reply any, err error, sent, now time.T
 		return
 	}
 	if s.isIdentified() {
-		c.slot.markedAt = markerTime(r.Server, r.Age)
+		c.slot.markedAt, c.slot.checkedAt = markerTime(r.Server, r.Age), sent
 	}
 	c.server, c.left = r.Server, be.pauseLeft(r.Age)
 	if c.left <= 0 {

@@ -43,6 +43,23 @@ func (s *shard) isPrompt(g protocol.Grant, now time.Time) bool {
 	return s.Clock.Known() && (s.Clock.Estimate(now)-g.Server).Abs() <= s.RTT().Estimate()+maxGrantDelay
 }
 
+// maxCheckAge is how long after a check a plain address is trusted to lead to the same master. Every join has a check, so
+// only a longer wait costs a confirmation.
+const maxCheckAge = time.Second
+
+// mayHaveLeft reports whether the client may have left the master that has sent a grant message. After a failover, requests
+// can go to the new master while the subscription is still at the old one, where a holder releases the key.
+func (sl *slot) mayHaveLeft(sender *shard, now time.Time) bool {
+	switch be := sl.backend; {
+	case be.topology.sharded():
+		return sender != be.shardOf(sl)
+	case be.clientKind.sentinel: // after a move, detectSentinelMove has made isProven fail
+		return false
+	default: // an address can be pointed at another master without any sign
+		return now.Sub(sl.checkedAt) > maxCheckAge
+	}
+}
+
 // detectSentinelMove precedes a grant message with the marker's age. After SENTINEL FAILOVER, the old master can send one
 // when the client has moved on, but the next poll of the MoveDetector is not due yet. It is called without the mutex.
 func (be *Backend) detectSentinelMove() {

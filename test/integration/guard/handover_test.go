@@ -165,12 +165,46 @@ func TestGrantThatStalledThroughAFlushIsHeldBack(t *testing.T) {
 	})
 }
 
+// Only a request shows that a plain address still leads to the master that has sent the grant.
+func TestGrantIsConfirmedASecondAfterTheLastCheck(t *testing.T) {
+	for wait, confirmations := range map[time.Duration]int32{900 * time.Millisecond: 0, 3500 * time.Millisecond: 1} {
+		onSite(t, func(t *testing.T, s *site) {
+			s.Server.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
+				if command != "CONFIG" {
+					return s.answerInfo(c, command, args...)
+				}
+				c.WriteStrings([]string{"notify-keyspace-events", "Kgxe"}) // without events, a waiter checks every second
+				return true
+			})
+			holder := harness.Acquire(t, s.Another(t).Manager, "key", maxTTL)
+			waiter := s.Manager.Lock(ctx, "key", maxTTL)
+			time.Sleep(wait)
+			acquires := s.countAcquires()
+			require.NoError(t, holder.Unlock())
+			require.NoError(t, waiter.Wait().Err)
+			require.Equal(t, confirmations, acquires.Load(), "after %v", wait)
+		})
+	}
+}
+
 // The holder's client has not heard of the failover, and the old master still takes its release.
 func TestOldMastersGrantIsHeldBackOnceTheClientHasMoved(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	s := patientSentinel(t)
-	old, following := redis.NewClient(&redis.Options{Addr: s.Master.Addr}), s.Client(nil)
+	t.Run("failover client", func(t *testing.T) {
+		s := patientSentinel(t)
+		requireOldMastersGrantHeldBack(t, s, s.Client(nil))
+	})
+	t.Run("failover cluster client", func(t *testing.T) {
+		s := patientSentinel(t)
+		client := redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
+		t.Cleanup(func() { redistest.Close(client) })
+		requireOldMastersGrantHeldBack(t, s, client)
+	})
+}
+
+func requireOldMastersGrantHeldBack(t *testing.T, s *redistest.Sentinels, following redis.UniversalClient) {
+	old := redis.NewClient(&redis.Options{Addr: s.Master.Addr})
 	t.Cleanup(func() { old.Close() })
 	holder := harness.Acquire(t, pastThePause(t, old, protocol.HistoryKey), "key", time.Hour)
 	waiter := harness.NewManager(t, following, longGuard...).Lock(ctx, "key", time.Hour)
@@ -178,10 +212,11 @@ func TestOldMastersGrantIsHeldBackOnceTheClientHasMoved(t *testing.T) {
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: s.Addrs()[0]})
 	defer sentinel.Close()
 	harness.Eventually(t, "the failover begins", func() bool { return sentinel.Failover(ctx, s.Name).Err() == nil })
-	oldID := old.InfoMap(ctx, "server").Item("Server", "run_id")
+	const runID = `return string.match(redis.call('INFO', 'server'), 'run_id:%x+')` // a script goes to its key's master
+	oldID := old.Eval(ctx, runID, []string{"key"}).Val()
 	harness.Eventually(t, "the client has moved", func() bool {
-		id := following.InfoMap(ctx, "server").Item("Server", "run_id")
-		return id != "" && id != oldID
+		id := following.Eval(ctx, runID, []string{"key"}).Val()
+		return id != nil && id != oldID
 	})
 	time.Sleep(20 * time.Millisecond) // go-redis closes one pool after the other
 	_ = holder.Unlock()               // on a busy machine, the old master may be a replica by now
@@ -266,7 +301,6 @@ var longGuard = []redislock.Option{redislock.WithRestartGuard(time.Hour), redisl
 
 // pastThePause backdates a marker, and returns a manager with the long guard.
 func pastThePause(t *testing.T, client redis.UniversalClient, marker string) *redislock.LockManager {
-	const backdate = `return redis.call('SET', KEYS[1], string.match(redis.call('INFO', 'replication'), 'master_replid:(%x+)') .. ' ' .. ARGV[1])`
-	require.NoError(t, client.Eval(ctx, backdate, []string{marker}, time.Now().Add(-2*time.Hour).UnixMilli()).Err())
+	harness.BackdateMarker(t, client, marker)
 	return harness.NewManager(t, client, longGuard...)
 }

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
@@ -139,4 +140,10 @@ func HandOverTo(t *testing.T, master, replica *redistest.Server) {
 		values, err := old.InfoMap(ctx, "replication").Result()
 		return err == nil && values["Replication"]["role"] == "slave" && values["Replication"]["master_link_status"] == "up"
 	})
+}
+
+// BackdateMarker writes a marker of the restart guard that is two hours old, so that a shorter guard has no pause.
+func BackdateMarker(t *testing.T, client redis.UniversalClient, marker string) {
+	const backdate = `return redis.call('SET', KEYS[1], string.match(redis.call('INFO', 'replication'), 'master_replid:(%x+)') .. ' ' .. ARGV[1])`
+	require.NoError(t, client.Eval(ctx, backdate, []string{marker}, time.Now().Add(-2*time.Hour).UnixMilli()).Err())
 }
