@@ -34,6 +34,7 @@ type topology struct {
 
 	globalOrder bool // all managers' waiters stand in one line, which is in Redis
 	polls       bool // managers have WithPolling
+	guarded     bool // managers have WithRestartGuard
 	tokens      bool // fencing tokens rise; else they are 0
 
 	build   func(clients []redis.UniversalClient, opts ...redislock.Option) (*redislock.LockManager, error)
@@ -48,6 +49,7 @@ func topologies() []*topology {
 		{name: "cluster", start: startCluster(0), globalOrder: true, tokens: true},
 		{name: "cluster-replicas", variant: true, start: startCluster(1), options: confirmed, globalOrder: true, tokens: true},
 		{name: "sentinel", start: startSentinels, globalOrder: true, tokens: true},
+		{name: "checklist", start: startChecklist, options: checklist, guarded: true, globalOrder: true, tokens: true},
 		{name: "sharded-endpoint", variant: true, start: startBeforeShards, globalOrder: true, tokens: true},
 		{name: "polling", start: startSingle, options: polls, polls: true, tokens: true},
 		{name: "polling-cluster", variant: true, start: startCluster(0), options: polls, polls: true, tokens: true},
@@ -82,6 +84,28 @@ func startSentinels(t *testing.T, on *topology) {
 	sentinels := redistest.StartSentinels(t, 2, 3)
 	on.connect = func() []redis.UniversalClient { return []redis.UniversalClient{sentinels.Client(nil)} }
 	on.nodes = on.connect()
+}
+
+// checklist has the options of docs/redis.md, with times that allow for the suite's leases and for a busy machine.
+var checklist = append([]redislock.Option{redislock.WithRestartGuard(time.Hour)}, confirmed...)
+
+// startChecklist starts Sentinel with the settings of docs/redis.md, and skips the guard's first pause.
+func startChecklist(t *testing.T, on *topology) {
+	s := redistest.StartSentinels(t, 2, 3)
+	for _, server := range append(s.Replicas, s.Master) {
+		node := s.Node(server)
+		for name, value := range map[string]string{"maxmemory-policy": "noeviction", "min-replicas-to-write": "1", "min-replicas-max-lag": "2"} {
+			require.NoError(t, node.ConfigSet(ctx, name, value).Err())
+		}
+	}
+	for _, sentinel := range s.Sentinels.Sentinels {
+		require.NoError(t, s.Node(sentinel).Do(ctx, "sentinel", "set", s.Name, "down-after-milliseconds", 5000).Err())
+	}
+	on.connect = func() []redis.UniversalClient {
+		return []redis.UniversalClient{s.Client(func(o *redis.FailoverOptions) { o.DialTimeout, o.MaxRetries = 5*time.Second, -1 })}
+	}
+	on.nodes = on.connect()
+	harness.BackdateMarker(t, on.nodes[0], protocol.HistoryKey)
 }
 
 // startQuorum starts three independent masters, and may hurt one of them for good.
@@ -456,6 +480,9 @@ func (on *site) requireAllPasses(t *testing.T) {
 		keys, err := server.Keys(ctx, "*").Result()
 		require.NoError(t, err)
 		for _, key := range keys {
+			if on.guarded && key == protocol.HistoryKey { // the marker never expires
+				continue
+			}
 			require.True(t, strings.HasPrefix(key, "redislock:"), "%q was left", key)
 			require.NotRegexp(t, "^redislock:(queue|shortest):", key)
 			ttl, err := server.PTTL(ctx, key).Result()
