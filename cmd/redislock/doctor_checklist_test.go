@@ -5,6 +5,8 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -198,6 +200,26 @@ func TestDoctorFindsSentinelsOfTwoMastersAndWithoutAQuorum(t *testing.T) {
 	all := judged(x, warning)
 	require.Contains(t, all, p.timer.Options().Addr+": its master is "+p.master.Options().Addr)
 	require.Contains(t, all, p.timer.Options().Addr+": it reaches 2 of 2 sentinels, itself included, and a failover needs 3")
+}
+
+func TestTheChecklistsCallWorksUnderTheDocumentedACL(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../docs/redis.md")
+	require.NoError(t, err)
+	s := redistest.StartSentinels(t, 2, 1)
+	tell(t, s.Node(s.Sentinels.Sentinels[0]), "sentinel set "+s.Name+" down-after-milliseconds 30000")
+	for _, server := range append([]*redisserver.Server{s.Master}, s.Replicas...) {
+		tell(t, s.Node(server), rightSettings)
+		tell(t, s.Node(server), regexp.MustCompile("ACL SETUSER locker .*").FindString(string(page))+" +info +wait")
+	}
+	call := regexp.MustCompile(".*redislock doctor --restart-guard[^`]*").FindString(string(page))
+	call = strings.NewReplacer("redislock", `"$REDISLOCK"`, "main", s.Name, "a:26379?", s.Addrs()[0]+"?read_timeout=10s&").Replace(call)
+	require.Contains(t, call, s.Addrs()[0])
+
+	out := nowhere(t).script(t, call).output(0)
+	require.Regexp(t, `ok +all +handover`, out)
+	require.Equal(t, 3, strings.Count(out, "min-replicas-to-write is on"), out)
+	require.NotContains(t, out, "the user lacks")
 }
 
 func TestDoctorAsksOneServerForNoReplicas(t *testing.T) {
