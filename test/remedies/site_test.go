@@ -129,6 +129,11 @@ func sentinel(t *testing.T, c setup) *site {
 func cluster(t *testing.T, c setup) *site {
 	servers := redistest.StartCluster(t, 3, 2)
 	s := &site{ttl: c.lease(), master: servers.Servers[0], replicas: []*redis.Client{servers.Node(servers.Servers[3]), servers.Node(servers.Servers[4])}}
+	// The nodes start with a timeout of a second, which a proxy in this busy process can exceed. So raise it on all of
+	// them before the first proxy is announced, or the master may be replaced before the fault.
+	for _, node := range servers.Servers {
+		configure(t, node, map[string]string{"cluster-node-timeout": fmt.Sprint(downAfter.Milliseconds())})
+	}
 	connect := staleCluster(t, servers, s.master, s.addWay(t, s.master))
 	var bus []*redistest.Proxy
 	var announced []string
@@ -138,7 +143,7 @@ func cluster(t *testing.T, c setup) *site {
 		require.NoError(t, err)
 		proxy := redistest.StartProxy(t, net.JoinHostPort(host, strconv.Itoa(number+10000)))
 		_, port = hostAndPort(t, proxy.Addr)
-		configure(t, node, map[string]string{"cluster-announce-bus-port": port, "cluster-node-timeout": fmt.Sprint(downAfter.Milliseconds())})
+		configure(t, node, map[string]string{"cluster-announce-bus-port": port})
 		configure(t, node, c.redis)
 		bus, announced = append(bus, proxy), append(announced, "@"+port)
 	}
