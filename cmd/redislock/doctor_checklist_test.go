@@ -222,6 +222,14 @@ func TestTheChecklistsCallWorksUnderTheDocumentedACL(t *testing.T) {
 	require.NotContains(t, out, "the user lacks")
 }
 
+func TestAMemberThatRefusesTheLoginIsNotBlamedOnThePassword(t *testing.T) {
+	_, _, client := serve(t)
+	for _, password := range []string{"secret", `"secret"`} {
+		m := visit(t.Context(), redis.Options{Username: "u", Password: password}, []string{client.Options().Addr}, nil)[0]
+		require.ErrorContains(t, m.err, "refuses the user or the password: give all servers the same users")
+	}
+}
+
 func TestDoctorAsksOneServerForNoReplicas(t *testing.T) {
 	s, _, _ := serve(t)
 	require.Empty(t, production{flags: "-u " + string(s)}.complaints(t, 0, "--restart-guard 30s"))

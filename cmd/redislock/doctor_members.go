@@ -99,9 +99,9 @@ func visit(ctx context.Context, like redis.Options, addrs []string, read func(co
 			const remedy = "give all servers the same users"
 			client, _, err := greet(ctx, &options, remedy)
 			defer discard(client)
-			const refusal = "refuses the user or the password: "
-			if wrong, ok := as[*mistake](err); ok && strings.HasPrefix(wrong.text, refusal) {
-				wrong.text = refusal + remedy // the URL is not to blame, as another server has accepted it
+			if wrong, ok := as[*mistake](err); ok && wrong.loginRefused && options.Password != "" {
+				// If the URL were to blame, the probe would say so.
+				wrong.text = "refuses the user or the password: " + remedy
 			}
 			if m.err = err; err == nil {
 				m.err = read(ctx, client, m)

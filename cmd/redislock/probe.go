@@ -26,7 +26,10 @@ import (
 const probeWithin = 3 * time.Second
 
 // A mistake is a setting that does not fit the server. Its text names the cause and the remedy.
-type mistake struct{ addr, text string }
+type mistake struct {
+	addr, text   string
+	loginRefused bool
+}
 
 func (m *mistake) Error() string { return m.addr + " " + m.text }
 
@@ -76,7 +79,7 @@ func (s *server) probeNode(ctx context.Context, node *redis.Options) error {
 	const password = "put it in REDISCLI_AUTH, or in the URL: redis://:PASSWORD@HOST:PORT"
 	client, mode, err := greet(ctx, node, password)
 	defer discard(client)
-	wrong := func(text string) error { return &mistake{node.Addr, text} }
+	wrong := func(text string) error { return &mistake{addr: node.Addr, text: text} }
 	switch {
 	case err != nil || mode == "": // a proxy may not tell
 		return err
@@ -170,7 +173,7 @@ func greet(ctx context.Context, node *redis.Options, wherePassword string) (clie
 		select {
 		case a := <-answered:
 			if text := diagnose(ctx, node, a.err, wherePassword); text != "" {
-				return client, "", &mistake{node.Addr, text}
+				return client, "", &mistake{addr: node.Addr, text: text, loginRefused: refusesLogin(a.err)}
 			}
 			if isAnswer(a.err) {
 				return client, "", nil
@@ -180,7 +183,7 @@ func greet(ctx context.Context, node *redis.Options, wherePassword string) (clie
 			go func() { plain <- speaksPlain(ctx, node.Addr) }()
 		case is := <-plain:
 			if is {
-				return client, "", &mistake{node.Addr, withoutTLS}
+				return client, "", &mistake{addr: node.Addr, text: withoutTLS}
 			}
 		case <-ctx.Done():
 			return client, "", fmt.Errorf("%s does not answer", node.Addr)
