@@ -4,6 +4,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -46,7 +47,7 @@ func (m member) compareMinReplicas(s shard) comparison {
 		return deviates(wrong, chosen, tooFewToWrite, right, right+1)
 	case ok && chosen > right:
 		return deviates(wrong, chosen, tooMany, right, right+1)
-	case ok:
+	case ok && s.online >= 0: // the right value depends on that number
 		return passes(minReplicas)
 	case m.info["min_slaves_good_slaves"] != "":
 		return passes(minReplicas + " is on")
@@ -160,7 +161,7 @@ func (m member) compareReach() comparison {
 		return deviates("it takes the master for dead, so it may be unable to replace it: unless a failover is under way, %s", remedy)
 	case len(addressesOf(v.replicas)) == 0:
 		return comparison{}
-	case countAlive(v.replicas) == 0:
+	case !slices.ContainsFunc(v.replicas, func(i instance) bool { return i.addr != "" && !i.down }):
 		return deviates("it takes every replica for dead, so it can promote none: if they are up, %s", remedy)
 	}
 	return passes("contact with the master and a replica")

@@ -155,6 +155,7 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 		"no replica to promote":     {func(s setup) { s.r0["slave_priority"], s.r1["slave_priority"] = "0", "0" }, "m: replica-priority is 0"},
 		"the master out of reach":   {func(s setup) { s.s0.master.down = true }, "s0: .* master for dead.* auth-pass"},
 		"all replicas out of reach": {func(s setup) { s.s0.replicas[0].down, s.s0.replicas[1].down = true, true }, "s0: .* every replica for dead"},
+		"only a backup in reach":    {func(s setup) { s.s0.replicas = []instance{{addr: "r0", down: true}, {}} }, "s0: .* every replica for dead"},
 		"one sentinel out of reach": {func(s setup) { s.s0.peers[0].down = true }, ""},
 		"no quorum":                 {func(s setup) { s.s0.peers = nil }, "s0: it reaches 1 of 1 .* needs 2"},
 		"no majority":               {func(s setup) { s.s0.quorum, s.s0.peers = 1, []instance{{down: true}} }, "s0: it reaches 1 of 2 .* needs 2"},
@@ -185,6 +186,14 @@ r0: this replica passes these checks: version, min-replicas-to-write, min-replic
 	require.Equal(t, `m: not checked on this master: no CONFIG. It passes these checks: version, min-replicas-to-write is on, no tool seen among its followers
 r1: not checked on this replica: no answer
 `, judged(x, warning))
+}
+
+func TestMinReplicasIsNotCalledRightIfTheReplicasAreUncounted(t *testing.T) {
+	t.Parallel()
+	x := onChecklist(t, false)
+	s := &x.masters[0]
+	s.online, s.replicas[0].settings[minReplicas] = -1, 5
+	require.Contains(t, judged(x, good), "r0: this replica passes these checks: version, min-replicas-to-write is on,")
 }
 
 func TestVersionsWhoseScriptsIgnoreMinReplicas(t *testing.T) {
