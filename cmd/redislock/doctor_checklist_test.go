@@ -53,6 +53,12 @@ func sentinelProduction(t *testing.T, replicas int) production {
 	for _, sentinel := range s.Sentinels.Sentinels {
 		tell(t, s.Node(sentinel), p.setTimeout+"30000")
 	}
+	for _, sentinel := range s.Sentinels.Sentinels {
+		client := s.Node(sentinel)
+		eventually(t, func() bool {
+			return field(client.Do(t.Context(), "sentinel", "master", s.Name).Val(), "runid") != ""
+		}, "the sentinel has heard from its master")
+	}
 	for _, server := range append([]*redisserver.Server{s.Master}, s.Replicas...) {
 		tell(t, s.Node(server), rightSettings)
 		tell(t, s.Node(server), rightUser)
@@ -183,11 +189,6 @@ func TestDoctorAsksForTwoOfThreeReplicasAlsoIfOneHangs(t *testing.T) {
 func TestDoctorFindsSentinelsOfTwoMastersAndWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	p, other := sentinelProduction(t, 1), sentinelProduction(t, 1)
-	for _, each := range []production{p, other} {
-		eventually(t, func() bool {
-			return field(each.timer.Do(t.Context(), "sentinel", "master", redisserver.MasterName).Val(), "runid") != ""
-		}, "the sentinel has heard from its master")
-	}
 	tell(t, p.timer, "sentinel set "+redisserver.MasterName+" quorum 3")
 
 	// Each client of a whole run would pick a master by chance, so only the sentinels are read.

@@ -159,6 +159,9 @@ func (m member) compareReach() comparison {
 	switch v := m.view; {
 	case v.master.down:
 		return deviates("it takes the master for dead, so it may be unable to replace it: unless a failover is under way, %s", remedy)
+	case v.master.addr != "" && v.master.runID == "":
+		return deviates("the master has not answered its INFO, so it may find no replica to promote: " +
+			"unless it has just started or failed over, check sentinel auth-user and auth-pass, and give that user +info")
 	case len(addressesOf(v.replicas)) == 0:
 		return comparison{}
 	case !slices.ContainsFunc(v.replicas, func(i instance) bool { return i.addr != "" && !i.down }):

@@ -154,6 +154,7 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 
 		"no replica to promote":     {func(s setup) { s.r0["slave_priority"], s.r1["slave_priority"] = "0", "0" }, "m: replica-priority is 0"},
 		"the master out of reach":   {func(s setup) { s.s0.master.down = true }, "s0: .* master for dead.* auth-pass"},
+		"a sentinel without +info":  {func(s setup) { s.s0.master.runID, s.s0.replicas = "", nil }, `s0: .* INFO.* \+info`},
 		"all replicas out of reach": {func(s setup) { s.s0.replicas[0].down, s.s0.replicas[1].down = true, true }, "s0: .* every replica for dead"},
 		"only a backup in reach":    {func(s setup) { s.s0.replicas = []instance{{addr: "r0", down: true}, {}} }, "s0: .* every replica for dead"},
 		"one sentinel out of reach": {func(s setup) { s.s0.peers[0].down = true }, ""},
