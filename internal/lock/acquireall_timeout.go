@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -10,9 +11,8 @@ import (
 
 // This file implements WithWaitTimeout for several keys.
 
-// maxOvertime is how much of rollbackTimeout a call may spend on its overtime. The rest is enough for the releases
-// if Redis is near; otherwise they finish after the call has returned.
-const maxOvertime = 90 * time.Millisecond
+// rollbackMargin is how much of rollbackTimeout an overtime leaves for the releases, besides their round trip.
+const rollbackMargin = 10 * time.Millisecond
 
 // An overtime lets a multi-key call finish its requests if its turn has come when its wait times out. On a crowded key,
 // each turn comes just before then. The call may still wait for its later keys, which each newcomer's first attempt takes
@@ -41,23 +41,23 @@ func (l *Lock) limitWaitForParts() (stop func()) {
 	if time.Until(end) <= 0 {
 		mk.end(timeout)
 	}
-	soft := l.table.Mu.After(time.Until(end), func() { mk.waitTimedOut(timeout, end) })
-	hard := l.table.Mu.After(time.Until(end.Add(maxOvertime)), func() { mk.end(timeout) })
-	return func() {
-		soft.Stop()
-		hard.Stop()
-	}
+	timer := l.table.Mu.After(time.Until(end), func() { l.waitForPartsTimedOut(timeout, end) })
+	return func() { timer.Stop() }
 }
 
-// waitTimedOut ends a call that still waits for its turn, and begins the overtime of any other.
-func (mk *multiKey) waitTimedOut(reason error, at time.Time) {
-	if mk.ctx.Err() != nil || len(mk.locks) == 0 || slices.ContainsFunc(mk.locks, (*Lock).awaitsTurn) {
+// waitForPartsTimedOut ends a call that still waits for its turn, and begins the overtime of any other.
+func (l *Lock) waitForPartsTimedOut(reason error, at time.Time) {
+	mk := l.multiKey
+	if l.state != Waiting || mk.ctx.Err() != nil || len(mk.locks) == 0 || slices.ContainsFunc(mk.locks, (*Lock).awaitsTurn) {
 		mk.end(reason)
 		return
 	}
 	n := min(mk.countLeadingHeld(at), mk.lastIndex())
 	p := mk.locks[n]
 	mk.overtime = &overtime{began: at, reason: reason, missing: n, part: p}
+	length := rollbackTimeout - rollbackMargin - l.table.backend.RoundTrip(p.Key)
+	timer := l.table.Mu.After(length-time.Since(at), func() { mk.end(reason) })
+	context.AfterFunc(mk.ctx, func() { timer.Stop() })
 	if p.state == Waiting && !p.Try {
 		p.abandonWait(reason) // which lets the confirmation finish, and prepares the HeldError
 	}

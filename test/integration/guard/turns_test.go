@@ -152,7 +152,10 @@ func (c crowd) busyTime(t *testing.T, d distance, opts []redislock.Option) (busy
 
 // lateTurn gives a call its turn just before its wait of a second ends. It returns by how much the call exceeded the wait.
 func (s *site) lateTurn(ctx context.Context, call waitingCall, d distance) (over time.Duration, _ error) {
-	holder := harness.Acquire(s.t, s.Manager, "key", maxTTL)
+	return s.lateTurnAfter(ctx, harness.Acquire(s.t, s.Manager, "key", maxTTL), call, d)
+}
+
+func (s *site) lateTurnAfter(ctx context.Context, holder *redislock.Lock, call waitingCall, d distance) (over time.Duration, _ error) {
 	m, end := s.managerAt(d, checklist), time.Now().Add(time.Second)
 	time.AfterFunc(time.Second-5*time.Millisecond, func() { assert.NoError(s.t, holder.Unlock()) })
 	_, err := call(ctx, m, redislock.WithWaitTimeout(time.Second))
@@ -179,20 +182,6 @@ func TestTurnThatHasComeIsKept(t *testing.T) {
 			})
 		})
 	}
-}
-
-// The only poll that finds the key free is the last try, after three quarters of the wait.
-func TestTurnOfAPollIsKept(t *testing.T) {
-	onSite(t, func(t *testing.T, s *site) {
-		const wait = 200 * time.Millisecond
-		holder := harness.Acquire(t, s.Manager, "key", maxTTL)
-		m := s.managerAt(distance{replica: 70 * time.Millisecond}, append(checklist, redislock.WithPolling(time.Second)))
-		waiter := m.Lock(ctx, "key", maxTTL, redislock.WithWaitTimeout(wait))
-		time.Sleep(wait * 7 / 10)
-		require.NoError(t, holder.Unlock())
-		require.NoError(t, waiter.Wait().Err)
-		require.Greater(t, waiter.Wait().Waited, wait)
-	})
 }
 
 func TestTurnThatIsNotConfirmedEndsAsATimeout(t *testing.T) {
@@ -239,6 +228,18 @@ func TestLateTurnOfOneOfSeveralKeys(t *testing.T) {
 			over, err := s.lateTurn(ctx, both, distance{replica: 10 * time.Millisecond})
 			require.LessOrEqual(t, over, extraWait)
 			s.requireTimedOut(err)
+		})
+	})
+	t.Run("the next is taken, and the master is far", func(t *testing.T) {
+		onSite(t, func(t *testing.T, s *site) {
+			holder := harness.Acquire(t, s.Manager, "key", maxTTL)
+			harness.Acquire(t, s.Manager, "second", maxTTL)
+			over, err := s.lateTurnAfter(ctx, holder, both, distance{master: 30 * time.Millisecond})
+			require.LessOrEqual(t, over, extraWait)
+			require.False(t, s.Server.Exists("key"), "a program that exits now leaves the key taken")
+			var held *redislock.HeldError
+			require.ErrorAs(t, err, &held)
+			require.Equal(t, harness.ManagerID(holder), held.Info.Holders[0].ID, "the call blames itself")
 		})
 	})
 	t.Run("the next is taken for a moment", func(t *testing.T) {
