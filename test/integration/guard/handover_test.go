@@ -191,29 +191,29 @@ func TestGrantIsConfirmedASecondAfterTheLastCheck(t *testing.T) {
 func TestOldMastersGrantIsHeldBackOnceTheClientHasMoved(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	t.Run("failover client", func(t *testing.T) {
-		s := patientSentinel(t)
-		requireOldMastersGrantHeldBack(t, s, s.Client(nil))
-	})
-	t.Run("failover cluster client", func(t *testing.T) {
-		s := patientSentinel(t)
-		client := redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
-		t.Cleanup(func() { redistest.Close(client) })
-		requireOldMastersGrantHeldBack(t, s, client)
-	})
+	t.Run("failover client", func(t *testing.T) { requireOldMastersGrantHeldBack(t, redis.NewFailoverClient) })
+	t.Run("failover cluster client", func(t *testing.T) { requireOldMastersGrantHeldBack(t, redis.NewFailoverClusterClient) })
 }
 
-func requireOldMastersGrantHeldBack(t *testing.T, s *redistest.Sentinels, following redis.UniversalClient) {
-	old := redis.NewClient(&redis.Options{Addr: s.Master.Addr})
-	t.Cleanup(func() { old.Close() })
+func requireOldMastersGrantHeldBack[C redis.UniversalClient](t *testing.T, newClient func(*redis.FailoverOptions) C) {
+	s := patientSentinel(t)
+	connect := func(sentinel string) C {
+		client := newClient(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: []string{sentinel}})
+		t.Cleanup(func() { redistest.Close(client) })
+		return client
+	}
+	news := redistest.StartProxy(t, s.Addrs()[0])
+	old, following := connect(news.Addr), connect(s.Addrs()[0])
+	defer news.Cut()
 	holder := harness.Acquire(t, pastThePause(t, old, protocol.HistoryKey), "key", time.Hour)
 	waiter := harness.NewManager(t, following, longGuard...).Lock(ctx, "key", time.Hour)
 	harness.AwaitWaiters(t, following, "key", 1)
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: s.Addrs()[0]})
 	defer sentinel.Close()
-	harness.Eventually(t, "the failover begins", func() bool { return sentinel.Failover(ctx, s.Name).Err() == nil })
 	const runID = `return string.match(redis.call('INFO', 'server'), 'run_id:%x+')` // a script goes to its key's master
 	oldID := old.Eval(ctx, runID, []string{"key"}).Val()
+	news.Abandon()
+	harness.Eventually(t, "the failover begins", func() bool { return sentinel.Failover(ctx, s.Name).Err() == nil })
 	harness.Eventually(t, "the client has moved", func() bool {
 		id := following.Eval(ctx, runID, []string{"key"}).Val()
 		return id != nil && id != oldID
