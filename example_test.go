@@ -188,7 +188,7 @@ func ExampleLockManager_TryDo() {
 	ran, err := manager.TryDo(context.Background(), "nightly", 30*time.Second, func(ctx context.Context) error {
 		fmt.Println("cleaning up")
 		return nil
-	})
+	}, redislock.WithAutoRenew(time.Hour))
 	fmt.Println(ran, err)
 	// Output:
 	// cleaning up
@@ -244,7 +244,7 @@ func ExampleSemaphore_Do() {
 	err := exports.Do(context.Background(), 2, 30*time.Second, func(ctx context.Context) error {
 		fmt.Println("exporting")
 		return nil
-	}, redislock.WithWaitTimeout(time.Second))
+	}, redislock.WithWaitTimeout(time.Second), redislock.WithAutoRenew(time.Hour))
 	fmt.Println(err)
 	// Output:
 	// exporting

@@ -43,8 +43,8 @@ func (l *Lock) Detach() error { return l.in().Detach() }
 // Other options work as they do for TryLock. [WithMinHold] counts from now, and any earlier minimum hold is dropped.
 //
 // Resume waits only for Redis's answer, for at most ttl or 5 s, whichever is shorter. If it fails because no answer
-// came or ctx ended, it may still have taken over the lock. In that case the lock is released. So it is if
-// the replicas do not confirm the takeover ([WithReplicas]).
+// came or ctx ended, it may still have taken over the lock. In that case the lock is released. It is also
+// released if the replicas do not confirm the takeover ([WithReplicas]).
 func (m *LockManager) Resume(ctx context.Context, handle string, ttl time.Duration, opts ...LockOption) (*Lock, error) {
 	l := new(Lock)
 	if err := m.manager.Resume(ctx, &l.lock, handle, ttl, opts); err != nil {

@@ -114,8 +114,8 @@ func WithPolling(interval time.Duration) Option {
 // It also keeps a replaced master from granting locks once its replicas have left it. But renewals do not wait, so in a
 // partition this option alone lets a holder keep its lock beside a new one.
 //
-// Keep n one below the number of replicas. If you require all of them, a promoted replica has too few replicas of its
-// own, and grants nothing until the old master is back. For what the option buys and costs, see
+// Keep n one below the number of replicas. If you require all of them, the new master is one short after a
+// failover, and grants nothing until the old master is back. For what the option buys and costs, see
 // https://github.com/redislock/redislock/blob/main/docs/failover.md#waiting-for-replicas.
 func WithReplicas(n int, timeout time.Duration) Option {
 	return func(o *lock.Options) error {

@@ -129,12 +129,12 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 // error matches.
 //
 // A call that was refused, or whose [WithWaitTimeout] expired, spends up to 100 ms asking Redis for the holder. A call
-// whose context ends returns at once with the last known state: see [Info.At]. That includes the holder after about
-// 20 ms of waiting. The key was found taken even if Holders is empty: its holder was then unknown, or had just left.
-// While Redis is slow, a wait that has timed out may not ask.
+// whose context ends returns at once with the last known state: see [Info.At]. That state includes the holder if the
+// call has waited for about 20 ms. The key was found taken even if Holders is empty: its holder was then unknown, or
+// had just left. While Redis is slow, a wait that has timed out may not ask.
 //
 // A call for several keys never asks, as it would hold the other keys meanwhile. The text of its error names no holder,
-// but errors.As still finds the HeldError. It has the key that was taken, and its holder if that is known already.
+// but errors.As still finds the HeldError, with the key that was taken, and its holder if that is known already.
 type HeldError struct {
 	Info Info // without Queue
 
