@@ -46,7 +46,7 @@ func importRows(ctx context.Context, m *redislock.LockManager, accounts []string
 		}
 		rows.Wait()
 		return errors.Join(errs...)
-	})
+	}, redislock.WithAutoRenew(time.Hour))
 }
 
 func aSecond() error { time.Sleep(time.Second); return nil }
