@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270102104835-4d85e2b9f033
+	github.com/redislock/redislock v0.0.0-20270102205347-47ddce314408
 )
 
 require (

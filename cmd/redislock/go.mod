@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270102104835-4d85e2b9f033
+	github.com/redislock/redislock v0.0.0-20270102205347-47ddce314408
 	github.com/redislock/redislock/ui v0.0.0-20270102104837-bc0b1e57e10b
 )
 

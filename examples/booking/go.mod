@@ -7,7 +7,7 @@ replace github.com/redislock/redislock => ../..
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20270102104835-4d85e2b9f033
+	github.com/redislock/redislock v0.0.0-20270102205347-47ddce314408
 	modernc.org/sqlite v1.59.0
 )
 
