@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270102205347-47ddce314408
-	github.com/redislock/redislock/ui v0.0.0-20270102104837-bc0b1e57e10b
+	github.com/redislock/redislock/ui v0.0.0-20270102210340-11c9109f75f5
 )
 
 require (
