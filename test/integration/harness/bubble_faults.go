@@ -87,6 +87,7 @@ func (b *Bubble) Dialed() (n uint32) {
 // SwallowPipelines keeps the pipelines from Redis for two minutes, as if they had been written. It counts the releases
 // among them.
 func (b *Bubble) SwallowPipelines() (releases *atomic.Int32) {
+	synctest.Wait() // or it may also swallow the handshake of a connection that the manager opens in the background
 	releases, until := new(atomic.Int32), time.Now().Add(2*time.Minute)
 	b.AddHook(PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
 		if IsRelease(cmds[0]) {
