@@ -60,7 +60,7 @@
 //
 // Redis replicates asynchronously, so a failover may lose a lock that is held. A restart, FLUSHALL and eviction also lose
 // locks, and a master that was replaced may still grant them. The [checklist] has the settings and options that keep a lock
-// to one holder (such as [WithRestartGuard]), and their few exceptions.
+// to one holder through one fault at a time (such as [WithRestartGuard]), and links to their exceptions.
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //

@@ -111,8 +111,8 @@ func WithPolling(interval time.Duration) Option {
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
 // round trip by the new holder. The idea comes from the WAIT command of Redis.
 //
-// It also keeps a replaced master from granting locks once its replicas have left it. But renewals do not wait, so in a
-// partition this option alone lets a holder keep its lock beside a new one.
+// It also keeps a replaced master from granting locks while it reaches fewer than n replicas. But renewals do not wait, so
+// in a partition this option alone lets a holder keep its lock beside a new one.
 //
 // Keep n one below the number of replicas. If you require all of them, the new master is one short after a
 // failover, and grants nothing until the old master is back. For what the option buys and costs, see
@@ -143,8 +143,8 @@ func WithReplicas(n int, timeout time.Duration) Option {
 // With [NewLockManager], the manager checks the server with every acquisition, and every 10 s from its creation on.
 // Scripts must be allowed to call INFO and TIME. Acquisitions fail if they are not, or behind a proxy or a sharded
 // endpoint that the manager can recognize. [Lock.TryUpgrade] is refused, and there is no local handover or lingering. The
-// guard does not cover an old master that still takes writes, evicted keys or paused holders: see
-// https://github.com/redislock/redislock/blob/main/docs/failover.md.
+// guard does not cover evicted keys, paused holders, or an old master that still takes writes or returns as the master
+// without having been demoted: see https://github.com/redislock/redislock/blob/main/docs/failover.md.
 //
 // With [NewQuorumManager], a node does not vote until it has been up for maxTTL, which covers restarts but not flushes.
 // There is no pause unless too few nodes are left to vote. New calls then fail as they do when those nodes are down,
