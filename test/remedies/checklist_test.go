@@ -3,7 +3,6 @@ package remedies
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -12,35 +11,38 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
+	"github.com/redislock/redislock/test/checklist"
 )
 
-// The values of the checklist for production, besides downAfter.
+// The values that the checklist for production gives to programs.
 const (
 	checklistTTL  = 30 * time.Second
 	confirmations = 1
 	confirmWithin = 500 * time.Millisecond
-	syncDelay     = 0 // in seconds, as on all servers of redistest's Sentinels
 )
 
 var (
 	// The checklist without and with replicas.
-	alone      = setup{keeping.redis, []redislock.Option{redislock.WithRestartGuard(checklistTTL)}, checklistTTL}
+	alone      = setup{checklist: true, options: onlyGuard.options, ttl: checklistTTL}
 	replicated = withTTL(checklistTTL)
 
 	// What is left of the latter without some of its parts.
-	noGuard       = setup{replicated.redis, confirmed.options, checklistTTL}
-	noMinReplicas = setup{keeping.redis, replicated.options, checklistTTL}
-	noWait        = setup{replicated.redis, alone.options, checklistTTL}
-	noOptions     = setup{replicated.redis, nil, checklistTTL}
+	noGuard       = setup{checklist: true, options: confirmed.options, ttl: checklistTTL}
+	noMinReplicas = replicated.without("min-replicas-to-write", "min-replicas-max-lag")
+	noWait        = alone
+	noOptions     = setup{checklist: true, ttl: checklistTTL}
+	onlyGuard     = setup{options: []redislock.Option{redislock.WithRestartGuard(checklistTTL)}, ttl: checklistTTL}
 )
 
 func withTTL(ttl time.Duration) setup {
-	return setup{
-		map[string]string{"maxmemory-policy": "noeviction", "min-replicas-to-write": "1", "min-replicas-max-lag": "2"},
-		[]redislock.Option{redislock.WithRestartGuard(ttl), replicas},
-		ttl,
-	}
+	return setup{checklist: true, options: []redislock.Option{redislock.WithRestartGuard(ttl), replicas}, ttl: ttl}
+}
+
+func readChecklist(t *testing.T) checklist.Checklist {
+	lines, err := checklist.Read("../../docs/redis.md")
+	require.NoError(t, err)
+	return lines
 }
 
 func TestChecklistHasTheStagedValues(t *testing.T) {
@@ -50,16 +52,13 @@ func TestChecklistHasTheStagedValues(t *testing.T) {
 		fmt.Sprintf("const ttl = %d * time.Second", checklistTTL/time.Second),
 		"WithRestartGuard(ttl)",
 		fmt.Sprintf("WithReplicas(%d, %d*time.Millisecond)", confirmations, confirmWithin.Milliseconds()),
-		fmt.Sprintf("\nrepl-diskless-sync-delay %d\n", syncDelay),
-		fmt.Sprintf("\nsentinel down-after-milliseconds main %d\n", downAfter.Milliseconds()),
-		fmt.Sprintf("\ncluster-node-timeout %d\n", downAfter.Milliseconds()),
 		fmt.Sprintf("doctor --restart-guard %v --replicas %d ", checklistTTL, confirmations),
 	} {
 		require.Contains(t, section, text)
 	}
-	for name, value := range replicated.redis {
-		require.Contains(t, section, "\n"+name+" "+value+"\n")
-	}
+	lines, timeout := readChecklist(t), fmt.Sprint(downAfter.Milliseconds())
+	require.Equal(t, timeout, lines.SentinelConf["down-after-milliseconds"])
+	require.Equal(t, timeout, lines.Cluster["cluster-node-timeout"])
 }
 
 // masterDies just before a renewal. The harm is that a program that follows the failover loses its lock.
@@ -72,22 +71,24 @@ var masterDies fault = func(t *testing.T, s *site) bool {
 	return !held(l)
 }
 
+// forceSentinel runs SENTINEL FAILOVER, which a Sentinel refuses until it has heard from a replica.
+func forceSentinel(t *testing.T, watcher *redisserver.Server) {
+	client := clientOf(t, watcher.Addr)
+	await(t, "the Sentinel begins a failover", func() bool {
+		return client.Do(ctx, "sentinel", "failover", redisserver.MasterName).Err() == nil
+	})
+}
+
 const defaultSyncDelay = 5
 
 // plannedFailover runs a plain SENTINEL FAILOVER while the old master takes writes, so that the other replica gets ahead
 // of the new master and needs a full copy. The harm is that the new master refuses writes for Redis's default delay or more.
-func plannedFailover(delay int) stage {
+func plannedFailover(c setup) stage {
 	return func(t *testing.T) bool {
-		servers := redistest.StartSentinels(t, 2, 1)
-		var heirs []*redis.Client
-		for _, replica := range servers.Replicas {
-			configure(t, replica, replicated.redis)
-			configure(t, replica, map[string]string{"repl-diskless-sync-delay": strconv.Itoa(delay)})
-			heirs = append(heirs, servers.Node(replica))
-		}
-		watcher, old := servers.Sentinels.Sentinels[0], servers.Node(servers.Master)
-		do(t, watcher, "sentinel", "set", servers.Name, "down-after-milliseconds", downAfter.Milliseconds(), "failover-timeout", 60_000)
-		do(t, watcher, "sentinel", "failover", servers.Name)
+		servers := startSentinels(t, 1, c.settings(t, readChecklist(t).Sentinel))
+		monitor(t, servers, servers.Master.Addr)
+		old, heirs := servers.Node(servers.Master), []*redis.Client{servers.Node(servers.Replicas[0]), servers.Node(servers.Replicas[1])}
+		forceSentinel(t, servers.Sentinels.Sentinels[0])
 		began := time.Now()
 		await(t, "the new master takes writes", func() bool {
 			old.Incr(ctx, key) // until it is demoted

@@ -1,7 +1,6 @@
 package remedies
 
 import (
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -46,7 +45,7 @@ var slot = int(protocol.SlotOf(key))
 // with the marker that the restart guard had written on the first master.
 func slotMovesBack(wait time.Duration) stage {
 	return func(t *testing.T) bool {
-		c := redistest.StartCluster(t, 2, 0)
+		c := startCluster(t, 2, 0, nil)
 		source, target := harness.SlotOwner(t, c, slot), harness.OtherMaster(t, c, slot)
 		earlier := newManager(t, c.Client(nil), guard)
 		require.NoError(t, take(t, earlier, key, ttl).Unlock())
@@ -75,7 +74,7 @@ func slotMovesBack(wait time.Duration) stage {
 // in the pause before the second move, if there is one, and otherwise during that move.
 func slotMovesTwice(pause bool) stage {
 	return func(t *testing.T) bool {
-		c := redistest.StartCluster(t, 2, 0)
+		c := startCluster(t, 2, 0, nil)
 		source, target := harness.SlotOwner(t, c, slot), harness.OtherMaster(t, c, slot)
 		require.NoError(t, c.BeginMove(slot, target))
 		require.ErrorContains(t, c.Node(source).SetNX(ctx, key, "another program", time.Minute).Err(), "ASK")
@@ -105,10 +104,7 @@ func slotMovesTwice(pause bool) stage {
 // master without an election. That lasts only milliseconds, so the evidence is the server's log.
 func failoversToOneNode(apart time.Duration) stage {
 	return func(t *testing.T) bool {
-		c := redistest.StartCluster(t, 3, 1)
-		for _, node := range c.Servers {
-			configure(t, node, map[string]string{"cluster-node-timeout": fmt.Sprint(downAfter.Milliseconds())})
-		}
+		c := startCluster(t, 3, 1, nil)
 		master, replica := c.Servers[0], c.Servers[3]
 		logged := func(text string) int {
 			log, err := os.ReadFile(filepath.Join(replica.Dir, "redis.log"))
@@ -152,7 +148,7 @@ func (r rollingRestart) waiting(wait time.Duration) stage {
 		var nodes []*redisserver.Server
 		var clients []redis.UniversalClient
 		for i := range 3 {
-			nodes = append(nodes, startServer(t, redisserver.Options{}))
+			nodes = append(nodes, startInstalled(t, nil))
 			clients = append(clients, clientOf(t, s.addWay(t, nodes[i]).Addr))
 		}
 		l := take(t, newQuorum(t, clients, r.options...), key, r.ttl, r.lock...)

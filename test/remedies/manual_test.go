@@ -18,9 +18,9 @@ type advice struct {
 	text string
 }
 
-func checklist(topology string) advice { return advice{page: "redis.md", line: topology} }
-func limit(cause, helps string) advice { return advice{"limits.md", cause, helps} }
-func says(page, text string) advice    { return advice{page: page, text: text} }
+func checklistFor(topology string) advice { return advice{page: "redis.md", line: topology} }
+func limit(cause, helps string) advice    { return advice{"limits.md", cause, helps} }
+func says(page, text string) advice       { return advice{page: page, text: text} }
 
 var link = regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
 
@@ -46,7 +46,7 @@ func lines(t *testing.T, page, heading string) (cells [][]string) {
 // listed returns the lines of the checklist, and the entries of the column "what helps", which semicolons separate.
 func listed(t *testing.T) (all []advice) {
 	for _, cells := range lines(t, "redis.md", "Checklist for production") {
-		all = append(all, checklist(cells[0]))
+		all = append(all, checklistFor(cells[0]))
 	}
 	for _, cells := range lines(t, "limits.md", "When exclusion can fail") {
 		for helps := range strings.SplitSeq(cells[len(cells)-1], "; ") {

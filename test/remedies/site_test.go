@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -23,20 +23,41 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// downAfter is how long Sentinels and a cluster's nodes wait for a silent master.
+// downAfter is how long Sentinels and a cluster's nodes wait for a silent master. Setups without the checklist have this
+// value of it too, as they would otherwise need longer leases to show the same harm.
 const downAfter = 5 * time.Second
 
 // A setup is what an operator and a programmer have chosen.
 type setup struct {
-	redis   map[string]string
-	options []redislock.Option
-	ttl     time.Duration // of the locks; 0 for the usual one
+	checklist bool     // the servers have the checklist's lines for their topology,
+	except    []string // but not these
+	redis     settings // of servers without the checklist
+	options   []redislock.Option
+	ttl       time.Duration // of the locks; 0 for the usual one
 }
 
 func (s setup) lease() time.Duration { return cmp.Or(s.ttl, ttl) }
 
-func (s setup) args() (args []string) {
-	for name, value := range s.redis {
+func (s setup) without(lines ...string) setup {
+	s.except = lines
+	return s
+}
+
+// settings returns what the setup changes in a topology for which the checklist has these lines.
+func (s setup) settings(t *testing.T, lines settings) settings {
+	if !s.checklist {
+		return s.redis
+	}
+	lines = maps.Clone(lines)
+	for _, name := range s.except {
+		require.Contains(t, lines, name)
+		delete(lines, name)
+	}
+	return lines
+}
+
+func arguments(changes settings) (args []string) {
+	for name, value := range changes {
 		args = append(args, "--"+name, value)
 	}
 	return args
@@ -44,6 +65,8 @@ func (s setup) args() (args []string) {
 
 // A site is a topology with two programs. Faults hit its master, which has the keys with the tag {b}.
 type site struct {
+	servers, sentinels []*redisserver.Server
+
 	master   *redisserver.Server
 	replicas []*redis.Client
 	front    *redistest.Proxy // through which they reach the master
@@ -60,7 +83,8 @@ type site struct {
 type topology func(*testing.T, setup) *site
 
 func oneServer(t *testing.T, c setup) *site {
-	s := &site{ttl: c.lease(), master: startServer(t, redisserver.Options{Args: c.args()})}
+	s := &site{ttl: c.lease(), master: startInstalled(t, c.settings(t, readChecklist(t).Standalone))}
+	s.servers = append(s.servers, s.master)
 	s.holder = newManager(t, clientOf(t, s.addWay(t, s.master).Addr), c.options...)
 	s.rival = newManager(t, clientOf(t, s.master.Addr), c.options...)
 	return s
@@ -72,7 +96,8 @@ func quorum(t *testing.T, c setup) *site {
 	s := &site{ttl: c.lease()}
 	var holders, rivals []redis.UniversalClient
 	for i := range 3 {
-		node := startServer(t, redisserver.Options{Args: c.args()})
+		node := startInstalled(t, c.settings(t, readChecklist(t).Standalone))
+		s.servers = append(s.servers, node)
 		if i == 1 {
 			s.master = node
 		}
@@ -86,34 +111,19 @@ func quorum(t *testing.T, c setup) *site {
 
 // sentinel has two replicas and three Sentinels, which all know the master by the address of a proxy.
 func sentinel(t *testing.T, c setup) *site {
-	servers := redistest.StartSentinels(t, 2, 3)
-	s := &site{ttl: c.lease(), master: servers.Master}
+	servers := startSentinels(t, 3, c.settings(t, readChecklist(t).Sentinel))
+	s := &site{ttl: c.lease(), master: servers.Master, sentinels: servers.Sentinels.Sentinels}
+	s.servers = append([]*redisserver.Server{s.master}, servers.Replicas...)
 	s.front = redistest.StartProxy(t, s.master.Addr)
 	host, port := hostAndPort(t, s.front.Addr)
-	var sentinels []*redis.SentinelClient
-	for _, addr := range servers.Addrs() {
-		client := redis.NewSentinelClient(&redis.Options{Addr: addr})
-		defer client.Close()
-		require.NoError(t, client.Remove(ctx, servers.Name).Err())
-		sentinels = append(sentinels, client)
-	}
-	configure(t, s.master, c.redis)
 	for _, replica := range servers.Replicas {
-		configure(t, replica, c.redis)
 		s.replicas = append(s.replicas, servers.Node(replica))
 		do(t, replica, "replicaof", host, port)
 	}
 	s.awaitReplicas(t, port)
-	for _, client := range sentinels {
-		require.NoError(t, client.Monitor(ctx, servers.Name, host, port, "2").Err())
-		require.NoError(t, client.Set(ctx, servers.Name, "down-after-milliseconds", fmt.Sprint(downAfter.Milliseconds())).Err())
-		require.NoError(t, client.Set(ctx, servers.Name, "failover-timeout", "3000").Err())
-	}
-	for _, client := range sentinels {
-		await(t, "the Sentinel knows all others", func() bool {
-			known := client.Master(ctx, servers.Name).Val()
-			return known["num-slaves"] == "2" && known["num-other-sentinels"] == "2"
-		})
+	monitor(t, servers, s.front.Addr)
+	for _, watcher := range s.sentinels {
+		do(t, watcher, "sentinel", "set", servers.Name, "failover-timeout", failoverTimeout)
 	}
 
 	s.isolate = func(on bool) { silence(s.front, on) }
@@ -127,13 +137,9 @@ func sentinel(t *testing.T, c setup) *site {
 // cluster has three masters with two replicas each. Every node announces a proxy as its port on the cluster's bus, and
 // the master also one as its port for clients and replicas.
 func cluster(t *testing.T, c setup) *site {
-	servers := redistest.StartCluster(t, 3, 2)
-	s := &site{ttl: c.lease(), master: servers.Servers[0], replicas: []*redis.Client{servers.Node(servers.Servers[3]), servers.Node(servers.Servers[4])}}
-	// The nodes start with a timeout of a second, which a proxy in this busy process can exceed. So raise it on all of
-	// them before the first proxy is announced, or the master may be replaced before the fault.
-	for _, node := range servers.Servers {
-		configure(t, node, map[string]string{"cluster-node-timeout": fmt.Sprint(downAfter.Milliseconds())})
-	}
+	servers := startCluster(t, 3, 2, c.settings(t, readChecklist(t).Cluster))
+	s := &site{ttl: c.lease(), servers: servers.Servers, master: servers.Servers[0]}
+	s.replicas = []*redis.Client{servers.Node(s.servers[3]), servers.Node(s.servers[4])}
 	connect := staleCluster(t, servers, s.master, s.addWay(t, s.master))
 	var bus []*redistest.Proxy
 	var announced []string
@@ -143,13 +149,12 @@ func cluster(t *testing.T, c setup) *site {
 		require.NoError(t, err)
 		proxy := redistest.StartProxy(t, net.JoinHostPort(host, strconv.Itoa(number+10000)))
 		_, port = hostAndPort(t, proxy.Addr)
-		configure(t, node, map[string]string{"cluster-announce-bus-port": port})
-		configure(t, node, c.redis)
+		configure(t, node, settings{"cluster-announce-bus-port": port})
 		bus, announced = append(bus, proxy), append(announced, "@"+port)
 	}
 	s.front = redistest.StartProxy(t, s.master.Addr)
 	_, port := hostAndPort(t, s.front.Addr)
-	configure(t, s.master, map[string]string{"cluster-announce-port": port})
+	configure(t, s.master, settings{"cluster-announce-port": port})
 	announced = append(announced, s.front.Addr)
 	for _, node := range servers.Servers {
 		client := servers.Node(node)
@@ -279,11 +284,11 @@ func startServer(t *testing.T, o redisserver.Options) *redisserver.Server {
 }
 
 // configure changes settings, for now and for after a restart.
-func configure(t *testing.T, server *redisserver.Server, settings map[string]string) {
-	for name, value := range settings {
+func configure(t *testing.T, server *redisserver.Server, changes settings) {
+	for name, value := range changes {
 		do(t, server, "config", "set", name, value)
 	}
-	server.Args = slices.Concat(server.Args, setup{redis: settings}.args())
+	server.Args = slices.Concat(server.Args, arguments(changes))
 }
 
 func do(t *testing.T, server *redisserver.Server, command ...any) any {

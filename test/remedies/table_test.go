@@ -30,10 +30,10 @@ var (
 	defaults  = setup{}
 	guarded   = setup{options: []redislock.Option{guard}}
 	confirmed = setup{options: []redislock.Option{replicas}}
-	evicting  = setup{redis: map[string]string{"maxmemory-policy": "volatile-ttl"}}
-	keeping   = setup{redis: map[string]string{"maxmemory-policy": "noeviction"}}
-	snapshots = setup{redis: map[string]string{"save": "3600 1 300 100 60 10000", "appendfsync": "always"}}
-	appending = setup{redis: map[string]string{"appendonly": "yes", "appendfsync": "always"}}
+	evicting  = setup{redis: settings{"maxmemory-policy": "volatile-ttl"}}
+	keeping   = setup{redis: settings{"maxmemory-policy": "noeviction"}}
+	snapshots = setup{redis: settings{"save": "3600 1 300 100 60 10000", "appendfsync": "always"}}
+	appending = setup{redis: settings{"appendonly": "yes", "appendfsync": "always"}}
 )
 
 // compare returns the row in which a fault hits a topology with two setups.
@@ -51,25 +51,25 @@ func table() []row {
 	const wait = 3 * time.Second
 
 	return []row{
-		compare("one server, crash", checklist("one server"), crash, oneServer, defaults, alone),
-		compare("Sentinel, crash", checklist("Sentinel"), crash, sentinel, defaults, replicated),
-		compare("Sentinel, failover", checklist("Sentinel"), lostExtension, sentinel, noGuard, replicated),
-		compare("Sentinel, partition", checklist("Sentinel"), partition, sentinel, noMinReplicas, replicated),
-		compare("Sentinel, freeze", checklist("Sentinel"), freeze, sentinel, defaults, replicated),
-		compare("Sentinel, waking cut off", checklist("Sentinel"), wakesCutOff, sentinel, noWait, replicated),
-		compare("cluster, crash", checklist("Cluster"), crash, cluster, defaults, replicated),
-		compare("cluster, failover", checklist("Cluster"), lostExtension, cluster, noGuard, replicated),
-		compare("cluster, partition", checklist("Cluster"), partition, cluster, noGuard, replicated),
-		compare("cluster, freeze", checklist("Cluster"), freeze, cluster, defaults, replicated),
-		compare("cluster, waking cut off", checklist("Cluster"), wakesCutOff, cluster, noWait, replicated),
-		compare("quorum, crash in a partition", checklist("a quorum"), crash, quorum, defaults, alone),
-		{"Sentinel, TTL", checklist("Sentinel"), masterDies.on(sentinel, withTTL(short)), inTime(masterDies.on(sentinel, replicated))},
-		{"cluster, TTL", checklist("Cluster"), masterDies.on(cluster, withTTL(short)), inTime(masterDies.on(cluster, replicated))},
-		{"Sentinel, planned failover", checklist("Sentinel"), plannedFailover(defaultSyncDelay), inTime(plannedFailover(syncDelay))},
+		compare("one server, crash", checklistFor("one server"), crash, oneServer, defaults, alone),
+		compare("Sentinel, crash", checklistFor("Sentinel"), crash, sentinel, defaults, replicated),
+		compare("Sentinel, failover", checklistFor("Sentinel"), lostExtension, sentinel, noGuard, replicated),
+		compare("Sentinel, partition", checklistFor("Sentinel"), partition, sentinel, noMinReplicas, replicated),
+		compare("Sentinel, freeze", checklistFor("Sentinel"), freeze, sentinel, defaults, replicated),
+		compare("Sentinel, waking cut off", checklistFor("Sentinel"), wakesCutOff, sentinel, noWait, replicated),
+		compare("cluster, crash", checklistFor("Cluster"), crash, cluster, defaults, replicated),
+		compare("cluster, failover", checklistFor("Cluster"), lostExtension, cluster, noGuard, replicated),
+		compare("cluster, partition", checklistFor("Cluster"), partition, cluster, noGuard, replicated),
+		compare("cluster, freeze", checklistFor("Cluster"), freeze, cluster, defaults, replicated),
+		compare("cluster, waking cut off", checklistFor("Cluster"), wakesCutOff, cluster, noWait, replicated),
+		compare("quorum, crash in a partition", checklistFor("a quorum"), crash, quorum, defaults, alone),
+		{"Sentinel, TTL", checklistFor("Sentinel"), masterDies.on(sentinel, withTTL(short)), inTime(masterDies.on(sentinel, replicated))},
+		{"cluster, TTL", checklistFor("Cluster"), masterDies.on(cluster, withTTL(short)), inTime(masterDies.on(cluster, replicated))},
+		{"Sentinel, planned failover", checklistFor("Sentinel"), plannedFailover(replicated.without("repl-diskless-sync-delay")), inTime(plannedFailover(replicated))},
 
 		compare("Sentinel, no WAIT, crash", restSuffices, crash, sentinel, noOptions, noWait),
 		compare("Sentinel, no WAIT, failover", restSuffices, lostAcquisition, sentinel, noOptions, noWait),
-		compare("Sentinel, no WAIT, partition", restSuffices, partition, sentinel, alone, noWait),
+		compare("Sentinel, no WAIT, partition", restSuffices, partition, sentinel, onlyGuard, noWait),
 		compare("cluster, no WAIT, crash", restSuffices, crash, cluster, noOptions, noWait),
 		compare("cluster, no WAIT, failover", restSuffices, lostAcquisition, cluster, noOptions, noWait),
 		compare("cluster, no WAIT, partition", restSuffices, partition, cluster, noOptions, noWait),
