@@ -10,11 +10,21 @@ import (
 
 // If a lock is released before its minimum hold is over, its key stays taken until then. The key gets a placeholder
 // value that belongs to no lock, so no request sent for the released lock affects it. Afterwards the manager hands the
-// key over. If the manager is gone by then, the placeholder expires and the waiters recheck the queue, as at the end of
-// any lease.
+// key over. If the manager is gone by then, or has too many long holds to remember, the placeholder expires and the
+// waiters recheck the queue, as at the end of any lease.
 //
 // Invariants: a key stays taken from the release until its minimum hold is over, and hardly longer. It is not handed over
 // earlier.
+
+const (
+	// maxMinHolds is how many minimum holds a manager remembers before it leaves the long ones to expire. Each takes
+	// almost 1 KB, and a program that marks every event for a day has millions.
+	maxMinHolds = 10_000
+
+	// longMinHold is the time left above which a hold may be left to expire, which frees its key 100 ms late. Shorter
+	// holds are always remembered: that delay would make a frequent job skip runs, and they do not pile up for long.
+	longMinHold = time.Minute
+)
 
 // minHolds has the timers that end minimum holds, by the key's placeholder value. It is guarded by the manager's mutex.
 type minHolds map[string]*time.Timer
@@ -30,17 +40,18 @@ func (t *ticket) minHoldValue() string {
 
 // beginMinHold handles the reply of rest.lua. It reports whether the lock had the key until now.
 func (be *Backend) beginMinHold(o *op) (released bool, err error) {
-	left, ok := protocol.AsInt(o.Cmd.Val())
+	ms, ok := protocol.AsInt(o.Cmd.Val())
 	if !ok {
 		return false, fmt.Errorf("unexpected reply of rest.lua: %v", o.Cmd.Val())
 	}
-	if left < 0 {
+	if ms < 0 {
 		return false, nil
 	}
-	if be.Closed() {
+	left := time.Duration(ms) * time.Millisecond
+	if be.Closed() || !be.minHolds.hasRoomFor(left) {
 		return true, nil // the minimum-hold marker expires by itself
 	}
-	be.handOverAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), time.Duration(left)*time.Millisecond)
+	be.handOverAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), left)
 	return true, nil
 }
 
@@ -52,6 +63,11 @@ func (be *Backend) handOverAfter(x *ticket, d time.Duration) {
 			be.discard(x)
 		}
 	})
+}
+
+// hasRoomFor reports whether to remember a hold that has this much time left (G9).
+func (r minHolds) hasRoomFor(left time.Duration) bool {
+	return len(r) < maxMinHolds || left <= longMinHold
 }
 
 // stop cancels the timers and leaves the keys to expire.
