@@ -148,6 +148,11 @@ func (be *Backend) Load(now time.Time) (requests, away int) {
 	return be.Requests(), away
 }
 
+// RoundTrip returns the round trip to the server that has a key.
+func (be *Backend) RoundTrip(key string) time.Duration {
+	return be.shardOf(be.slotOf(key)).RTT().Estimate()
+}
+
 // RejectWaiters releases the keys that linger, and fails the callers that wait in a local handover.
 func (be *Backend) RejectWaiters() {
 	for _, s := range be.lingers.idle {

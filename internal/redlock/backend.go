@@ -144,6 +144,20 @@ func (be *Backend) Load(now time.Time) (requests, nodes int) {
 	return be.Requests(), nodes
 }
 
+// RoundTrip returns the round trip to the nearest majority.
+func (be *Backend) RoundTrip(string) time.Duration {
+	return ofFastestMajority(be, (*pipeline.RoundTrip).Estimate)
+}
+
+func ofFastestMajority[D ~int64](be *Backend, measure func(*pipeline.RoundTrip) D) D {
+	times := make([]D, 0, 16) // on the stack
+	for _, n := range be.Servers {
+		times = append(times, measure(n.RTT()))
+	}
+	slices.Sort(times)
+	return times[be.majority-1]
+}
+
 // majorityHasEverAnswered reports whether a majority of nodes has ever answered.
 func (be *Backend) majorityHasEverAnswered() bool {
 	reached := 0
