@@ -105,7 +105,8 @@ func WithPolling(interval time.Duration) Option {
 // manager does not wait for replicas. A quorum refuses the option.
 //
 // To recognize an acquisition that too few replicas have confirmed, use [errors.As] with an
-// interface{ Unconfirmed() bool }.
+// interface{ Unconfirmed() bool }. [LockManager.LockAll] asks once more for such a key. If its wait ends meanwhile, its
+// error has that cause too, unless another caller has taken the key.
 //
 // The option makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
@@ -237,6 +238,9 @@ func WithLossMargin(d time.Duration) LockOption {
 // Until d has passed, every caller finds the key taken, even in this process; waiters are served shortly afterwards. The
 // key does not stay taken if the acquisition fails, or if d has already passed at the release.
 //
+// The key is freed 100 ms late if the manager has ended. The same goes for a hold with over a minute left at its release
+// while the manager has 10,000 others: the manager forgets such holds, so that its memory does not grow with them.
+//
 // Read locks, permits, [LockManager.LockAll] and a quorum refuse this option. It cannot be combined with [WithLinger] or
 // [WithReentry]. Default: a key is handed over as soon as its lock is released.
 func WithMinHold(d time.Duration) LockOption {
@@ -314,7 +318,7 @@ func WithValue(value string) LockOption {
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
 // queue and fails with [ErrNotAcquired], not with [context.DeadlineExceeded]. It may take up to 100 ms longer to find out
 // who holds the key: see [HeldError]. A turn that has already come may still be confirmed within those 100 ms, as with
-// [WithReplicas], and the call then succeeds.
+// [WithReplicas], and the call then succeeds. A call for more than 1,000 keys needs that time to release them, and fails.
 //
 // d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as
 // [LockManager.TryLock] does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call,

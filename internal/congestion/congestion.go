@@ -13,7 +13,8 @@ const (
 	// SlowReply is the least time that a slow reply takes.
 	SlowReply = 50 * time.Millisecond
 
-	// LookupTimeout is how long a failing call waits for the name of its key's holder.
+	// LookupTimeout is how long a failing call waits for the name of its key's holder. It is the extra time that
+	// WithWaitTimeout promises not to exceed, as is rollbackTimeout in package lock. So they must be equal.
 	LookupTimeout = 100 * time.Millisecond
 
 	// heavyLag is the lag above which a holder may hear of a waiter one recheck later, and a moving queue is never watched.

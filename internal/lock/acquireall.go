@@ -20,7 +20,9 @@ const (
 	// chunks start small and double up to maxChunk.
 	firstChunkAfterWait = 64
 
-	// rollbackTimeout is how long a failed multi-key call waits for the release of its keys.
+	// rollbackTimeout is how long a failed multi-key call waits for the release of its keys. WithWaitTimeout promises
+	// one limit for what follows the wait, which is this for several keys and congestion.LookupTimeout for one. So they
+	// must be equal.
 	rollbackTimeout = 100 * time.Millisecond
 )
 
@@ -38,11 +40,11 @@ func (l *Lock) acquireAll() {
 	deadline := time.Now().Add(rollbackTimeout)
 	table.Mu.Lock()
 	if over := mk.overtime; over != nil {
-		n, reason, deadline = over.missing, over.err(), over.began.Add(rollbackTimeout)
+		n, reason, deadline = over.missing, cancelReason{over.reason}.with(mk.whyMissing(over.part)), over.began.Add(rollbackTimeout)
 	} else if mk.ctx.Err() != nil {
 		var last, refusal error
 		if n < len(mk.locks) {
-			last, refusal = mk.locks[n].Failure(), mk.locks[n].Refusal()
+			last, refusal = mk.whyMissing(mk.locks[n])
 		}
 		reason = mk.cancelCause(last, refusal)
 	}
@@ -76,10 +78,12 @@ func (l *Lock) acquireParts() (missing int, reason error) {
 			loss = reason
 		}
 		had = missing + 1
+		l.multiKey.unconfirmed = unconfirmedCause(reason)
 		lost, err := l.waitFor(missing)
 		if err != nil {
 			return missing, err
 		}
+		l.multiKey.unconfirmed = nil
 		if lost != nil {
 			losses++
 			loss = lost

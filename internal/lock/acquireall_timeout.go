@@ -24,11 +24,6 @@ type overtime struct {
 	part    *Lock // the part for that key
 }
 
-// err returns the timeout, with the part's latest failure to reach Redis and its HeldError, if any.
-func (o *overtime) err() error {
-	return cancelReason{o.reason}.with(o.part.Failure(), o.part.Refusal())
-}
-
 // limitWaitForParts makes the call give up when its WithWaitTimeout is over, unless stop is called first. The timeout bounds
 // the wait for others, so it must not end the first attempt. The caller does not hold the mutex.
 func (l *Lock) limitWaitForParts() (stop func()) {
@@ -45,10 +40,10 @@ func (l *Lock) limitWaitForParts() (stop func()) {
 	return func() { timer.Stop() }
 }
 
-// waitForPartsTimedOut ends a call that still waits for its turn, and begins the overtime of any other.
+// waitForPartsTimedOut begins the call's overtime, or ends the call if it gets none.
 func (l *Lock) waitForPartsTimedOut(reason error, at time.Time) {
 	mk := l.multiKey
-	if l.state != Waiting || mk.ctx.Err() != nil || len(mk.locks) == 0 || slices.ContainsFunc(mk.locks, (*Lock).awaitsTurn) {
+	if !l.getsOvertime() {
 		mk.end(reason)
 		return
 	}
@@ -59,7 +54,21 @@ func (l *Lock) waitForPartsTimedOut(reason error, at time.Time) {
 	timer := l.table.Mu.After(length-time.Since(at), func() { mk.end(reason) })
 	context.AfterFunc(mk.ctx, func() { timer.Stop() })
 	if p.state == Waiting && !p.Try {
-		p.abandonWait(reason) // which lets the confirmation finish, and prepares the HeldError
+		p.stopWaiting(reason) // its turn is being confirmed, so this only prepares the HeldError
+	}
+}
+
+// getsOvertime reports whether a call whose wait has timed out may finish its requests.
+func (l *Lock) getsOvertime() bool {
+	switch mk := l.multiKey; {
+	case l.state != Waiting, mk.ctx.Err() != nil: // the call is over, or about to be
+		return false
+	case len(mk.locks) == 0: // it is between two requests for its first key, so it has no turn to keep
+		return false
+	case len(mk.keys) > maxChunk: // releasing so many keys may need all of rollbackTimeout
+		return false
+	default:
+		return !slices.ContainsFunc(mk.locks, (*Lock).awaitsTurn)
 	}
 }
 

@@ -67,7 +67,7 @@ func (table *Table) contextEnded(w *ctxWatch) {
 		l := w.locks[0]
 		l.unwatchContext()
 		if l.state == Waiting {
-			l.abandonWait(errs.FromContext(l.Ctx(), l.InRedis().Failure()))
+			l.stopWaiting(errs.FromContext(l.Ctx(), l.InRedis().Failure()))
 		}
 	}
 }
@@ -116,7 +116,7 @@ func (l *Lock) waitTimedOut() {
 	if failure != nil {
 		reasons = append(reasons, failure)
 	}
-	l.abandonWait(errs.Causes(reasons...))
+	l.stopWaiting(errs.Causes(reasons...))
 }
 
 // waitsForRedis reports whether the call waits for a reply, and not for a holder: Redis has not reported the key as taken.
@@ -131,9 +131,9 @@ func (l *Lock) waitsForRedis() bool {
 // IsConfirming reports whether the turn of a call that waits in line has come, and is being confirmed.
 func (l *Lease) IsConfirming() bool { return !l.Try && l.InRedis().Driver.Progress().Confirming }
 
-// abandonWait abandons a lock whose context or wait timeout ended before it got the key. If the key is known to be
-// taken, the error names the holder.
-func (l *Lock) abandonWait(reason error) {
+// stopWaiting handles a lock whose context or wait timeout ended before it got the key. If the key is known to be taken,
+// Notifier.Refuse names the holder in the error, and lets a turn that has come be confirmed. Any other lock is abandoned.
+func (l *Lock) stopWaiting(reason error) {
 	switch ln, heldBack := l.Line, l.InRedis().Driver.Progress().HeldBack; {
 	case l.readExtras().refusal != nil: // the call was about to fail with this error anyway
 		l.Abandon(l.readExtras().refusal)

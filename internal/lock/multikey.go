@@ -38,6 +38,9 @@ type multiKey struct {
 
 	nextExpiryCheck time.Time // no part expires before this time; guarded by the manager's mutex
 	overtime        *overtime // nil unless the call has outlasted its WithWaitTimeout; guarded likewise
+
+	// unconfirmed is set while the call waits for a key whose try too few replicas have confirmed. Only acquireAll uses it.
+	unconfirmed error
 }
 
 // A cancelReason is the cause of a multiKey's context if the library, not the caller, has cancelled it.
@@ -46,7 +49,29 @@ type cancelReason struct{ error }
 // end makes acquireAll give up. Only the first reason is kept.
 func (mk *multiKey) end(reason error) { mk.cancel(cancelReason{reason}) }
 
-// cancelCause returns why the acquisition was cancelled, joined with last, the latest failure to reach Redis, if any.
+// whyMissing returns the details for the error of a call that gives up while it lacks the key of part p: the latest failure
+// in Redis, and the part's refusal. Either may be nil. An unconfirmed try is that failure unless something has superseded
+// it: the lag may be over, and another caller at work.
+func (mk *multiKey) whyMissing(p *Lock) (last, refusal error) {
+	if p.Failure() == nil && p.Refusal() == nil {
+		return mk.unconfirmed, nil
+	}
+	return p.Failure(), p.Refusal()
+}
+
+// unconfirmedCause returns the error within err that says that too few replicas have confirmed a key, or nil.
+func unconfirmedCause(err error) error {
+	var cause interface {
+		error
+		Unconfirmed() bool
+	}
+	if errors.As(err, &cause) {
+		return cause
+	}
+	return nil
+}
+
+// cancelCause returns why the acquisition was cancelled, joined with last, the latest failure in Redis, if any.
 // As with a single key, it has the HeldError of the awaited part's refusal unless Unlock or Close has ended the wait.
 func (mk *multiKey) cancelCause(last, refusal error) error {
 	own, ok := context.Cause(mk.ctx).(cancelReason)

@@ -3,11 +3,14 @@ package guard
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -48,7 +51,8 @@ const extraWait = 100 * time.Millisecond
 // A distance is the round trip to the master, and that from there to its replica.
 type distance struct {
 	master, replica time.Duration
-	unconfirmed     bool // WAIT counts no replica
+	unconfirmed     bool          // WAIT counts no replica
+	release         time.Duration // how long a script runs that releases keys
 }
 
 // managerAt returns the manager of another process, which has only the given options.
@@ -62,6 +66,14 @@ func (s *site) managerAt(d distance, opts []redislock.Option) *redislock.LockMan
 			return 0
 		}
 		return 1
+	}))
+	b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+		for _, cmd := range cmds {
+			if harness.IsRelease(cmd) {
+				time.Sleep(d.release)
+			}
+		}
+		return next(ctx, cmds)
 	}))
 	return b.Manager
 }
@@ -257,5 +269,26 @@ func TestLateTurnOfOneOfSeveralKeys(t *testing.T) {
 			s.requireTimedOut(err)
 			require.False(t, s.Server.Exists("second"))
 		})
+	})
+}
+
+// The releases of many keys can take far longer than a round trip, so such a call needs all its extra time for them.
+func TestLateTurnLeavesTimeToReleaseManyKeys(t *testing.T) {
+	harness.SkipIfShort(t)
+	keys := []string{"key", "second"}
+	for i := range 999 {
+		keys = append(keys, fmt.Sprint("early:", i))
+	}
+	onSite(t, func(t *testing.T, s *site) {
+		holder := harness.Acquire(t, s.Manager, "key", maxTTL)
+		harness.Acquire(t, s.Manager, "second", maxTTL)
+		many := func(ctx context.Context, m *redislock.LockManager, opts ...redislock.LockOption) (*redislock.Lock, error) {
+			l := m.LockAll(ctx, keys, maxTTL, opts...)
+			return l, l.Wait().Err
+		}
+		over, err := s.lateTurnAfter(ctx, holder, many, distance{replica: 10 * time.Millisecond, release: 5 * time.Millisecond})
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.LessOrEqual(t, over, extraWait)
+		require.False(t, slices.ContainsFunc(keys[2:], s.Server.Exists), "a program that exits now leaves keys taken")
 	})
 }
