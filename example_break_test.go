@@ -40,7 +40,7 @@ func ExampleLockManager_Break() {
 	defer closeAll()
 	jobs, _ := redislock.NewLockManager(client, redislock.WithOwner("jobs"))
 	defer jobs.Close()
-	operator, _ := redislock.NewLockManager(client, redislock.WithOwner("alice"))
+	operator, _ := redislock.NewLockManager(client, redislock.WithOwner("alice")) // in another process, with its own client
 	defer operator.Close()
 	ctx := context.Background()
 
@@ -83,7 +83,7 @@ func ExampleWithSteal() {
 	defer closeAll()
 	old, _ := redislock.NewLockManager(client, redislock.WithOwner("v1"))
 	defer old.Close()
-	next, _ := redislock.NewLockManager(client, redislock.WithOwner("v2"))
+	next, _ := redislock.NewLockManager(client, redislock.WithOwner("v2")) // in another process, with its own client
 	defer next.Close()
 	ctx := context.Background()
 

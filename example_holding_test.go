@@ -69,7 +69,7 @@ func ExampleLockManager_Resume() {
 	defer closeAll()
 	web, _ := redislock.NewLockManager(client)
 	defer web.Close()
-	worker, _ := redislock.NewLockManager(client) // in a process of its own
+	worker, _ := redislock.NewLockManager(client) // in another process, with its own client
 	defer worker.Close()
 	ctx := context.Background()
 

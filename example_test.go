@@ -49,6 +49,7 @@ func Example() {
 // These are the options of the checklist for production, with Sentinel. The servers need its settings too:
 // https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production.
 func ExampleNewLockManager_production() {
+	// Use go-redis 9.22 or newer: 9.19, which a new module gets, can deadlock while a Sentinel hangs.
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "main", SentinelAddrs: []string{"a:26379", "b:26379", "c:26379"},
 		DialTimeout: 5 * time.Second, ReadTimeout: time.Second, MaxRetries: -1,
@@ -101,11 +102,11 @@ func ExampleLockManager_TryLock() {
 	defer manager.Close()
 
 	lock, err := manager.TryLock(context.Background(), "nightly-job", 30*time.Second)
-	if errors.Is(err, redislock.ErrNotAcquired) {
+	if errors.As(err, new(*redislock.HeldError)) { // not ErrNotAcquired, which the restart guard's pause causes too
 		fmt.Println("another instance is at it")
 		return
 	} else if err != nil {
-		fmt.Println("Redis has a problem:", err)
+		fmt.Println("perhaps nobody is running the job:", err)
 		return
 	}
 	defer lock.Unlock()

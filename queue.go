@@ -15,7 +15,8 @@ import (
 // the next one gets [ErrQueueFull]. A limit turns off local handover: see [WithoutLocalHandover]. Default: 0, no limit.
 //
 // The limit applies to every key of the manager, and also counts callers that only wait for Redis to answer. It can
-// therefore refuse readers that ask for a free key at the same moment. Give a crowded key a manager of its own.
+// therefore refuse readers that ask for a free key at the same moment. Give a crowded key a manager of its own, and that
+// manager its own client: while replicas lag, two managers with [WithReplicas] can block all of a client's connections.
 func WithMaxQueue(n int) Option {
 	return func(o *lock.Options) error {
 		if n < 0 {
