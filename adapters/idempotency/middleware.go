@@ -50,9 +50,9 @@ type Config struct {
 
 	// Logger gets the cause of each 503, of each unknown outcome, and of each response that could not be stored. It
 	// also gets warnings of doubtful results, one a minute of each kind. If it takes more than 50 ms, requests stop
-	// waiting for it. Up to 1,000 records are then kept, and the attribute "dropped" counts the rest. They keep their
-	// request's context, so do not derive that from one that is reused, such as a gin.Context. Records that are
-	// still unwritten when the process exits are lost.
+	// waiting for it. Up to 1,000 records are then kept, besides up to one for each request that was in flight, and the
+	// attribute "dropped" counts the rest. They keep their request's context, so do not derive that from one that is
+	// reused, such as a gin.Context. Records that are still unwritten when the process exits are lost.
 	// Default: [slog.Default].
 	Logger *slog.Logger
 
