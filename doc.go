@@ -50,8 +50,8 @@
 //
 // # Caveats
 //
-// Commit before you release, and read your data from the master, past any cache. The next holder starts at once, and
-// may repeat the work if it cannot see the last holder's writes yet.
+// Commit your transaction before you release, and read your data from the master, past any cache. The next holder starts
+// at once, and may repeat the work if it cannot see the last holder's writes yet.
 //
 // A process that is paused between checking its lock and writing may write after its lease has ended. Make the storage
 // remember the highest [Lock.Token] it has seen and refuse lower ones. These fencing tokens increase with every holder
