@@ -76,23 +76,44 @@ func (d *descendants) isRoot(p proc) bool {
 // each new group, when more are likely, and less often later.
 const (
 	shortestPatrol = 2 * time.Millisecond
-	longestPatrol  = 100 * time.Millisecond
+	longestPatrol  = 100 * time.Millisecond // the README promises that a group is found this soon
+
+	// patrolBackoff makes the pause grow by 10 ms for each second that passes.
+	patrolBackoff = 100
+
+	// pausePerStranger is twenty times what it takes to list a process.
+	pausePerStranger = 20 * time.Microsecond
+
+	// A daemon may make groups for ever, as by calling timeout(1) every second. So the pause of a command that is no
+	// longer new has a floor, which keeps the patrol to a few percent of a core. The floor grows with the command's
+	// processes, because each patrol reads about all of them. It is low for a script, whose steps come in bursts.
+	settledPatrol  = 20 * time.Millisecond
+	pausePerMember = time.Millisecond
 )
+
+// patrolPause returns the time until the next patrol. The command has run for age, and has made no group for calm.
+// members is the number of its processes, and strangers that of all others.
+func patrolPause(age, calm time.Duration, members, strangers int) time.Duration {
+	listing := time.Duration(strangers) * pausePerStranger
+	floor := min(age/patrolBackoff, settledPatrol+time.Duration(members)*pausePerMember)
+	return min(max(shortestPatrol, listing, floor, calm/patrolBackoff), longestPatrol)
+}
 
 // patrol gives each new process group a tripwire until close is called. It does not read about strangers again, which
 // are the processes known not to belong to the command.
 func (d *descendants) patrol(strangers map[int]bool) {
 	defer close(d.stopped)
-	changed, ownGroup := time.Now(), syscall.Getpgrp()
+	began, ownGroup := time.Now(), syscall.Getpgrp()
+	changed := began
+	var ours []proc
 	for {
-		cost := time.Duration(len(strangers)) * 20 * time.Microsecond // listing a process takes a twentieth of that
 		select {
 		case <-d.stop:
 			return
-		case <-time.After(min(max(shortestPatrol, cost, time.Since(changed)/100), longestPatrol)):
+		case <-time.After(patrolPause(time.Since(began), time.Since(changed), len(ours), len(strangers))):
 		}
 		ids := procIDs()
-		ours := families(slices.DeleteFunc(slices.Clone(ids), func(id int) bool { return strangers[id] }), d.isRoot)
+		ours = families(slices.DeleteFunc(slices.Clone(ids), func(id int) bool { return strangers[id] }), d.isRoot)
 		clear(strangers)
 		for _, id := range ids {
 			strangers[id] = true

@@ -59,6 +59,30 @@ func awaitTripwires(t *testing.T, p *process) {
 	}, "it has seen all groups")
 }
 
+func TestThePauseBetweenPatrols(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for name, row := range map[string]struct {
+		age, calm          time.Duration
+		members, strangers int
+		want               time.Duration
+	}{
+		"a new command":                   {members: 1, want: 2 * ms},
+		"a new command with many workers": {age: 100 * ms, members: 100, want: 2 * ms},
+		"a young command's new group":     {age: time.Second, members: 100, want: 10 * ms},
+		"an old script's new group":       {age: time.Hour, members: 3, want: 23 * ms},
+		"an old daemon's new group":       {age: time.Hour, members: 50, want: 70 * ms},
+		"a large daemon's new group":      {age: time.Hour, members: 100, want: 100 * ms},
+		"a script that has been calm":     {age: time.Hour, calm: 5 * time.Second, members: 3, want: 50 * ms},
+		"a crowded machine":               {members: 1, strangers: 2000, want: 40 * ms},
+		"never longer than promised":      {age: time.Hour, calm: time.Hour, members: 1e4, strangers: 1e5, want: 100 * ms},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.Equal(t, row.want, patrolPause(row.age, row.calm, row.members, row.strangers))
+		})
+	}
+}
+
 func TestNoDescendantOutlivesTheLock(t *testing.T) {
 	s, _, client := serve(t)
 	for escape, script := range escapes {
