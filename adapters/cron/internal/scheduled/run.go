@@ -20,7 +20,10 @@ const (
 	// maxLag is how long an unconfirmed try is repeated. The replicas may be gone for good.
 	maxLag = 5 * time.Second
 
-	// lagPause separates those tries, as the timeout of WithReplicas may be very short.
+	// lagPause separates those tries, as the timeout of WithReplicas may be very short. After so short a pause, a try
+	// can take the key just before the master begins to refuse writes, and be refused its release. The key then stays
+	// taken for its TTL, and an instance that comes late misses its chance. That is accepted, because a run is due only
+	// briefly: a pause long enough to be safe would skip far more runs.
 	lagPause = 250 * time.Millisecond
 )
 
