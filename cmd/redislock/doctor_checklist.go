@@ -40,6 +40,10 @@ func (x *examination) compareWithChecklist() {
 			continue // one server
 		}
 		x.countReplicas(s)
+		if failsOver && s.isStalled(x.server.replicas.n) {
+			x.add(s.master.addr, "failover", warning, "if it has replaced another master, give it no fresh replica while "+
+				"that one is away with a replica of its own: both could then grant the same lock")
+		}
 		if !failsOver && len(s.replicas) == 0 {
 			continue
 		}
@@ -51,7 +55,10 @@ func (x *examination) compareWithChecklist() {
 			x.add(s.master.addr, "failover", warning, "replica-priority is 0 on every replica, so none can replace this master: set it to 100")
 		}
 		common := func(m member) []comparison {
-			return []comparison{m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.maxTTL), m.compareSyncDelay()}
+			return []comparison{
+				m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.maxTTL),
+				m.compareSyncDelay(), m.compareMigration(),
+			}
 		}
 		x.verdict(s.master, "master", append(common(s.master), s.master.compareTools())...) // its trial has covered eviction and rights
 		for _, m := range s.replicas {
@@ -113,6 +120,12 @@ func (s shard) toRequire(chosen int) int {
 		return max(chosen, 1)
 	}
 	return max(min(chosen, len(s.replicas)-1), s.online-1, 1)
+}
+
+// isStalled reports whether the master has too few replicas to grant a lock, if acquisitions wait for that many. After
+// a failover, that may be all that keeps it from granting locks beside the old master.
+func (s shard) isStalled(chosen int) bool {
+	return s.online >= 0 && s.online < max(chosen, s.master.settings[minReplicas], 1)
 }
 
 // What comes of requiring the wrong number of replicas, if the rest of the checklist is followed.

@@ -39,8 +39,9 @@ func tell(t *testing.T, server *redis.Client, command string) {
 }
 
 const (
-	rightSettings = "config set maxmemory-policy noeviction min-replicas-to-write 1 min-replicas-max-lag 10 repl-diskless-sync-delay 0"
-	rightUser     = "acl setuser u on >secret ~* &* +@all"
+	rightSettings = "config set maxmemory-policy noeviction min-replicas-to-write 1 min-replicas-max-lag 10 repl-diskless-sync-delay 0 " +
+		"cluster-allow-replica-migration no"
+	rightUser = "acl setuser u on >secret ~* &* +@all"
 )
 
 func sentinelProduction(t *testing.T, replicas int) production {
@@ -136,6 +137,10 @@ func TestDoctorReadsEveryMember(t *testing.T) {
 			}
 			if topology == "Sentinel" {
 				deviations = append(deviations, deviation{p.replica, "config set repl-diskless-sync-delay 5", "repl-diskless-sync-delay is 5, .* set it to 0"})
+			} else {
+				for _, server := range []*redis.Client{p.master, p.replica} {
+					deviations = append(deviations, deviation{server, "config set cluster-allow-replica-migration yes", "migration is yes, .* set it to no"})
+				}
 			}
 			for _, d := range deviations {
 				tell(t, d.on, d.change)

@@ -106,6 +106,18 @@ func (m member) compareSyncDelay() comparison {
 	return passes(syncDelay)
 }
 
+// compareMigration is for masters too: a replica migrates by its own setting, and a failover makes a master a replica.
+func (m member) compareMigration() comparison {
+	switch allowed, ok := m.settings[migration]; {
+	case !ok:
+		return comparison{}
+	case allowed != 0:
+		return deviates("%s is yes, so as a replica it may move to a new master, which then grants locks beside an old one "+
+			"that is cut off with a replica: set it to no", migration)
+	}
+	return passes(migration)
+}
+
 func (m member) compareEviction() comparison {
 	switch policy := m.info["maxmemory_policy"]; {
 	case m.info == nil:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,9 +37,9 @@ func onChecklist(t *testing.T, cluster bool) *examination {
 	x.maxTTL, err = time.ParseDuration(advised("--restart-guard"))
 	require.NoError(t, err)
 	x.server.replicas.n = with("", "--replicas").settings["--replicas"]
-	ofTopology := nodeTimeout
+	ofTopology := []string{nodeTimeout, migration}
 	if !cluster {
-		ofTopology, x.server.failover = syncDelay, new(redis.FailoverOptions)
+		ofTopology, x.server.failover = []string{syncDelay}, new(redis.FailoverOptions)
 		for _, addr := range []string{"s0", "s1", "s2"} {
 			m := with(addr, downAfter)
 			m.view = view{master: instance{addr: "m", runID: "id"}, replicas: []instance{{addr: "r0"}, {addr: "r1"}}, peers: make([]instance, 2), quorum: 2}
@@ -46,7 +47,7 @@ func onChecklist(t *testing.T, cluster bool) *examination {
 		}
 	}
 	node := func(addr, followers string) member {
-		m := with(addr, minReplicas, maxLag, ofTopology)
+		m := with(addr, append([]string{minReplicas, maxLag}, ofTopology...)...)
 		m.info = fields("redis_version:7.0.15\nmin_slaves_good_slaves:0\nmaxmemory_policy:" + advised("maxmemory-policy") + "\n" + followers)
 		m.tried = true
 		return m
@@ -102,6 +103,7 @@ func TestDoctorNamesEachDeviationFromTheChecklist(t *testing.T) {
 		{nodeTimeout, "too low", 4999, "is 4999, .* still takes writes: set it to 5000"},
 		{nodeTimeout, "too high", 14001, "is 14001, .* TTL of 30s .* set it to 5000"},
 		{nodeTimeout, "the default", 15000, "is 15000, .* set it to 5000 .* at least 32s"},
+		{migration, "the default", 1, "is yes, .* set it to no"},
 	} {
 		t.Run(row.setting+" is "+row.is, func(t *testing.T) {
 			changed := 0
@@ -169,6 +171,30 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 			s := x.masters[0]
 			row.change(setup{x, s.master.info, s.replicas[0].info, s.replicas[1].info, &x.sentinels[0].view})
 			warnsOnly(t, x, row.want)
+		})
+	}
+}
+
+func TestDoctorWarnsAgainstAFreshReplicaForAStalledMaster(t *testing.T) {
+	t.Parallel()
+	for name, row := range map[string]struct {
+		online, toWait, toWrite int
+		warns                   bool
+	}{
+		"no replica":             {warns: true},
+		"too few to wait for":    {online: 1, toWait: 2, toWrite: 1, warns: true},
+		"too few to write":       {online: 1, toWrite: 2, warns: true},
+		"only the spare is gone": {online: 1, toWait: 1, toWrite: 1},
+		"an unknown number":      {online: -1, toWait: 1, toWrite: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, cluster := range []bool{false, true} {
+				x := onChecklist(t, cluster)
+				s := &x.masters[0]
+				s.online, x.server.replicas.n, s.master.settings[minReplicas] = row.online, row.toWait, row.toWrite
+				all := judged(x, warning)
+				require.Equal(t, row.warns, strings.Contains(all, "no fresh replica"), all)
+			}
 		})
 	}
 }

@@ -25,6 +25,7 @@ const (
 	maxLag      = "min-replicas-max-lag"
 	syncDelay   = "repl-diskless-sync-delay"
 	nodeTimeout = "cluster-node-timeout"
+	migration   = "cluster-allow-replica-migration"
 	downAfter   = "down-after-milliseconds"
 )
 
@@ -112,8 +113,14 @@ func visit(ctx context.Context, like redis.Options, addrs []string, read func(co
 	return members
 }
 
-// note keeps a setting whose value is a number.
+// note keeps a setting whose value is a number, or a switch, which it keeps as 0 or 1.
 func (m *member) note(name, value string) error {
+	switch value {
+	case "no":
+		value = "0"
+	case "yes":
+		value = "1"
+	}
 	n, err := strconv.Atoi(value)
 	if err != nil {
 		return fmt.Errorf("the server does not tell %s", name)
@@ -229,7 +236,7 @@ func (t trial) readReplica(ctx context.Context, replica *redis.Client, m *member
 func (t trial) readSettings(ctx context.Context, node *redis.Client, m *member) error {
 	names := []string{minReplicas, maxLag}
 	if t.slots {
-		names = append(names, nodeTimeout)
+		names = append(names, nodeTimeout, migration) // last, as Redis before 6.2.2 lacks it
 	} else if t.server.failover != nil {
 		names = append(names, syncDelay)
 	}
