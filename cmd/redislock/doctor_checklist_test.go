@@ -55,16 +55,23 @@ func sentinelProduction(t *testing.T, replicas int) production {
 		tell(t, s.Node(sentinel), p.setTimeout+"30000")
 	}
 	for _, sentinel := range s.Sentinels.Sentinels {
-		client := s.Node(sentinel)
-		eventually(t, func() bool {
-			return field(client.Do(t.Context(), "sentinel", "master", s.Name).Val(), "runid") != ""
-		}, "the sentinel has heard from its master")
+		awaitInfo(t, s.Node(sentinel))
 	}
 	for _, server := range append([]*redisserver.Server{s.Master}, s.Replicas...) {
 		tell(t, s.Node(server), rightSettings)
 		tell(t, s.Node(server), rightUser)
 	}
 	return p
+}
+
+// awaitInfo waits until the master and all replicas have answered a sentinel's INFO.
+func awaitInfo(t *testing.T, sentinel *redis.Client) {
+	t.Helper()
+	eventually(t, func() bool {
+		all, err := sentinel.Do(t.Context(), "sentinel", "replicas", redisserver.MasterName).Slice()
+		all = append(all, sentinel.Do(t.Context(), "sentinel", "master", redisserver.MasterName).Val())
+		return err == nil && !slices.ContainsFunc(all, func(reply any) bool { return field(reply, "runid") == "" })
+	}, "the sentinel has heard from all servers")
 }
 
 func clusterProduction(t *testing.T, replicas int) production {
@@ -208,6 +215,38 @@ func TestDoctorFindsSentinelsOfTwoMastersAndWithoutAQuorum(t *testing.T) {
 	require.Contains(t, all, p.timer.Options().Addr+": it reaches 2 of 2 sentinels, itself included, and a failover needs 3")
 }
 
+func TestDoctorFindsASentinelWithInfoOnTheMasterAlone(t *testing.T) {
+	t.Parallel()
+	p := sentinelProduction(t, 1)
+	tell(t, p.master, "acl setuser watcher on >word &* +@all")
+	tell(t, p.replica, "acl setuser watcher on >word &* +@all -info")
+	tell(t, p.timer, "sentinel set "+redisserver.MasterName+" auth-user watcher auth-pass word")
+	tell(t, p.timer, "sentinel reset "+redisserver.MasterName) // it forgets the earlier replies
+	eventually(t, func() bool {
+		replicas, _ := p.timer.Do(t.Context(), "sentinel", "replicas", redisserver.MasterName).Slice()
+		return len(replicas) == 1 && field(replicas[0], "flags") == "slave"
+	}, "the sentinel has found the replica again")
+
+	p.flags += " -u redis://" + p.timer.Options().Addr
+	names(t, p.complaints(t, 0, "--replicas 1"), warning, p.timer, `can promote no replica, .* \+info on every server`)
+}
+
+func TestDoctorKnowsThatAnUnannouncedReplicaCanBePromoted(t *testing.T) {
+	t.Parallel()
+	s := redistest.StartSentinels(t, 2, 1)
+	sentinel := s.Node(s.Sentinels.Sentinels[0])
+	tell(t, sentinel, "sentinel set "+s.Name+" down-after-milliseconds 30000")
+	tell(t, s.Node(s.Replicas[0]), "config set replica-priority 0")
+	tell(t, s.Node(s.Replicas[1]), "config set replica-announced no")
+
+	var m member
+	eventually(t, func() bool {
+		m = visit(t.Context(), redis.Options{}, s.Addrs(), (&server{sentinel: s.Name}).readSentinel)[0]
+		return m.view.master.runID != "" && len(m.view.replicas) == 1 && m.view.replicas[0].barred
+	}, "the sentinel has learnt both settings")
+	require.Zero(t, m.compareReach())
+}
+
 func TestTheChecklistsCallWorksUnderTheDocumentedACL(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/redis.md")
@@ -309,7 +348,7 @@ d ::1:4@14 slave other 0 0 1 connected
 	require.Equal(t, 1, online)
 
 	dead := instanceOf([]any{"ip", "::1", "port", "2", "runid", "a", "flags", "s_down,slave,disconnected"})
-	require.Equal(t, instance{addr: "[::1]:2", runID: "a", down: true}, dead)
+	require.Equal(t, instance{addr: "[::1]:2", runID: "a", down: true, disconnected: true}, dead)
 	backup := instanceOf([]any{"ip", "::1", "port", "0"})
 	require.Equal(t, []string{"[::1]:2"}, addressesOf([]instance{dead, backup}))
 }

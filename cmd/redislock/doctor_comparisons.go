@@ -171,16 +171,65 @@ func (m member) compareReach() comparison {
 	switch v := m.view; {
 	case v.master.down:
 		return deviates("it takes the master for dead, so it may be unable to replace it: unless a failover is under way, %s", remedy)
-	case v.master.addr != "" && v.master.runID == "":
-		return deviates("the master has not answered its INFO, so it may find no replica to promote: " +
-			"unless it has just started or failed over, check sentinel auth-user and auth-pass, and give that user +info")
-	case len(addressesOf(v.replicas)) == 0:
+	case v.master.addr == "": // it was not read
 		return comparison{}
+	case !v.master.answersInfo():
+		return deviates("the master has not answered its INFO, so it may find no replica to promote: " +
+			"unless it has just started or failed over, check sentinel auth-user and auth-pass, and give that user +info on every server")
+	case len(addressesOf(v.replicas)) == 0 && v.unlisted > 0:
+		return comparison{}
+	case len(addressesOf(v.replicas)) == 0:
+		return deviates("it knows no replica, so it can promote none: it learns of one within %v, from the master's INFO", infoPeriod)
 	case !slices.ContainsFunc(v.replicas, func(i instance) bool { return i.addr != "" && !i.down }):
 		return deviates("it takes every replica for dead, so it can promote none: if they are up, %s", remedy)
 	}
-	return passes("contact with the master and a replica")
+	return m.compareCandidates()
 }
+
+// compareCandidates looks for a replica that the sentinel would promote. One that it does not list may be that replica.
+func (m member) compareCandidates() comparison {
+	_, timeout := m.timeout()
+	var obstacles []string
+	for _, replica := range m.view.replicas {
+		if replica.addr == "" {
+			continue
+		}
+		obstacle := replica.obstacle(timeout)
+		if obstacle == "" {
+			return passes("contact with the master and a replica")
+		}
+		obstacles = append(obstacles, replica.addr+" "+obstacle)
+	}
+	if m.view.unlisted > 0 {
+		return comparison{}
+	}
+	slices.Sort(obstacles)
+	return deviates("it can promote no replica, which is normal only just after a start or a failover. %s", strings.Join(obstacles, ". "))
+}
+
+// The limits by which a sentinel chooses a replica: see sentinelSelectSlave in Redis's sentinel.c.
+const (
+	infoPeriod       = 10 * time.Second // how often it sends INFO
+	infoValidity     = 3 * infoPeriod
+	unlinkedTimeouts = 10 // for how many times down-after-milliseconds a replica may have been without its master
+)
+
+// obstacle returns why a sentinel with this timeout would not promote the replica, and the remedy, or else "".
+func (i instance) obstacle(timeout time.Duration) string {
+	switch {
+	case i.down, i.disconnected:
+		return "is out of its reach: check the network, and sentinel auth-user and auth-pass"
+	case !i.answersInfo():
+		return "does not answer its INFO: give the sentinels' user +info on every server"
+	case i.barred:
+		return "has replica-priority 0: set it to 100"
+	case i.unlinked > unlinkedTimeouts*timeout:
+		return fmt.Sprintf("has been without its master for %v: check its network, masteruser and masterauth", i.unlinked)
+	}
+	return ""
+}
+
+func (i instance) answersInfo() bool { return i.runID != "" && i.infoAge <= infoValidity }
 
 // compareQuorum counts as SENTINEL CKQUORUM does, which a program's user may have no right to run.
 func (m member) compareQuorum() comparison {

@@ -42,7 +42,8 @@ func onChecklist(t *testing.T, cluster bool) *examination {
 		ofTopology, x.server.failover = []string{syncDelay}, new(redis.FailoverOptions)
 		for _, addr := range []string{"s0", "s1", "s2"} {
 			m := with(addr, downAfter)
-			m.view = view{master: instance{addr: "m", runID: "id"}, replicas: []instance{{addr: "r0"}, {addr: "r1"}}, peers: make([]instance, 2), quorum: 2}
+			replicas := []instance{{addr: "r0", runID: "id0"}, {addr: "r1", runID: "id1"}}
+			m.view = view{master: instance{addr: "m", runID: "id"}, replicas: replicas, peers: make([]instance, 2), quorum: 2}
 			x.sentinels = append(x.sentinels, m)
 		}
 	}
@@ -156,7 +157,10 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 
 		"no replica to promote":     {func(s setup) { s.r0["slave_priority"], s.r1["slave_priority"] = "0", "0" }, "m: replica-priority is 0"},
 		"the master out of reach":   {func(s setup) { s.s0.master.down = true }, "s0: .* master for dead.* auth-pass"},
-		"a sentinel without +info":  {func(s setup) { s.s0.master.runID, s.s0.replicas = "", nil }, `s0: .* INFO.* \+info`},
+		"a sentinel without +info":  {func(s setup) { s.s0.master.runID, s.s0.replicas = "", nil }, `s0: .* INFO.* \+info on every server`},
+		"a master that lost +info":  {func(s setup) { s.s0.master.infoAge = time.Minute }, `s0: .* INFO.* \+info on every server`},
+		"no replica known":          {func(s setup) { s.s0.replicas = nil }, "s0: it knows no replica"},
+		"no replica announced":      {func(s setup) { s.s0.replicas, s.s0.unlisted = nil, 2 }, ""},
 		"all replicas out of reach": {func(s setup) { s.s0.replicas[0].down, s.s0.replicas[1].down = true, true }, "s0: .* every replica for dead"},
 		"only a backup in reach":    {func(s setup) { s.s0.replicas = []instance{{addr: "r0", down: true}, {}} }, "s0: .* every replica for dead"},
 		"one sentinel out of reach": {func(s setup) { s.s0.peers[0].down = true }, ""},
@@ -171,6 +175,43 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 			s := x.masters[0]
 			row.change(setup{x, s.master.info, s.replicas[0].info, s.replicas[1].info, &x.sentinels[0].view})
 			warnsOnly(t, x, row.want)
+		})
+	}
+}
+
+func TestDoctorPassesOnlyASentinelThatCanPromoteAReplica(t *testing.T) {
+	t.Parallel()
+	for _, row := range []struct{ field, value, want string }{
+		{"flags", "s_down,slave", "is out of its reach"},
+		{"flags", "slave,disconnected", "is out of its reach"},
+		{"runid", "", `does not answer its INFO: .* \+info on every server`},
+		{"info-refresh", "30000", ""},
+		{"info-refresh", "30001", "does not answer its INFO"},
+		{"slave-priority", "1", ""},
+		{"slave-priority", "0", "has replica-priority 0"},
+		{"master-link-down-time", "-1000", ""}, // it has not been connected since its start
+		{"master-link-down-time", "50000", ""},
+		{"master-link-down-time", "51000", "has been without its master for 51s"},
+	} {
+		t.Run(row.field+" is "+row.value, func(t *testing.T) {
+			x := onChecklist(t, false)
+			v := &x.sentinels[0].view
+			reply := map[any]any{"ip": "r0", "port": "1", "runid": "id0"}
+			reply[row.field] = row.value
+			v.replicas[0] = instanceOf(reply)
+			warnsOnly(t, x, "") // the other one will do
+
+			v.replicas[1].barred = true
+			v.replicas = append(v.replicas, instance{}) // a backup
+			if row.want == "" {
+				warnsOnly(t, x, "")
+				return
+			}
+			warnsOnly(t, x, "s0: it can promote no replica, .* r0:1 "+row.want+".* r1 has replica-priority 0")
+
+			v.unlisted = 1
+			warnsOnly(t, x, "")
+			require.NotRegexp(t, "s0: .* and a replica", judged(x, good))
 		})
 	}
 }

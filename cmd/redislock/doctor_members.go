@@ -49,6 +49,7 @@ type member struct {
 type view struct {
 	master          instance
 	replicas, peers []instance
+	unlisted        int // how many more replicas it knows than it has named, as with replica-announced no
 	quorum          int // 0 also if the peers are unknown
 }
 
@@ -57,10 +58,27 @@ type instance struct {
 	addr  string // empty for a tool such as redis-cli --rdb, which a sentinel takes for a replica, and never forgets
 	runID string // empty until it has answered
 	down  bool
+
+	disconnected bool
+	infoAge      time.Duration // since its last reply to INFO
+	barred       bool          // a replica whose replica-priority is 0
+	unlinked     time.Duration // for how long a replica has been without its master
 }
 
 func instanceOf(reply any) instance {
-	i := instance{runID: field(reply, "runid"), down: strings.Contains(field(reply, "flags"), "s_down")}
+	milliseconds := func(name string) time.Duration {
+		n, _ := strconv.ParseInt(field(reply, name), 10, 64)
+		return time.Duration(n) * time.Millisecond
+	}
+	flags := field(reply, "flags")
+	i := instance{
+		runID:        field(reply, "runid"),
+		down:         strings.Contains(flags, "s_down"),
+		disconnected: strings.Contains(flags, "disconnected"),
+		infoAge:      milliseconds("info-refresh"),
+		barred:       field(reply, "slave-priority") == "0",
+		unlinked:     milliseconds("master-link-down-time"),
+	}
 	if port := field(reply, "port"); port != "0" {
 		i.addr = net.JoinHostPort(field(reply, "ip"), port)
 	}
@@ -156,6 +174,9 @@ func (s *server) readSentinel(ctx context.Context, sentinel *redis.Client, m *me
 	peers, peersErr := s.knownTo(ctx, sentinel, "sentinels")
 	replicas, replicasErr := s.knownTo(ctx, sentinel, "replicas")
 	m.view = view{master: instanceOf(master), replicas: replicas, peers: peers}
+	if known, err := strconv.Atoi(field(master, "num-slaves")); err == nil {
+		m.view.unlisted = known - len(replicas)
+	}
 	if peersErr == nil {
 		m.view.quorum, _ = strconv.Atoi(field(master, "quorum"))
 	}
