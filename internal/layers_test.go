@@ -56,14 +56,16 @@ var layers = []struct {
 // onTheRoot has the packages for users that stand on the root.
 var onTheRoot = []string{"fence", "redislocktest"}
 
-// The architecture page names each file by its package.
+// The pages on the architecture name each file by its package.
 func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {
-	page, err := os.ReadFile("../docs/architecture.md")
-	require.NoError(t, err)
-	names := regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(string(page), -1)
-	require.NotEmpty(t, names)
-	for _, name := range names {
-		require.FileExists(t, name[1])
+	for _, path := range []string{"../docs/architecture.md", "README.md"} {
+		page, err := os.ReadFile(path)
+		require.NoError(t, err)
+		names := regexp.MustCompile("`([a-z_/]+\\.go)`").FindAllStringSubmatch(string(page), -1)
+		require.NotEmpty(t, names)
+		for _, name := range names {
+			require.FileExists(t, name[1])
+		}
 	}
 }
 
