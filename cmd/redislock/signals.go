@@ -57,7 +57,9 @@ func (a *app) openSwitchboard(parent context.Context, more ...syscall.Signal) (c
 	caught.Lock()
 	defer caught.Unlock()
 	for _, sig := range slices.Concat(ending, more) {
-		if !signal.Ignored(sig) { // an ignored signal (as under nohup) stays ignored, for the command too
+		// An ignored SIGHUP (as under nohup) or SIGINT stays ignored, for the command too. Most others do not, because
+		// Go catches them: the command gets the default action for SIGPIPE, although systemd ignores it for services.
+		if !signal.Ignored(sig) {
 			caught.by[sig] = s.incoming
 			signal.Notify(s.incoming, sig)
 		}
