@@ -109,7 +109,8 @@ The exit code is the command's own, or one of these:
     64        wrong usage
     69        Redis cannot be reached, or refuses the request
     74        the output could not be written
-    75        the key is taken (see run -E)
+    75        the key is taken (see run -E), or nobody could get it: the wait ended in a
+              pause of the restart guard, or a quorum's vote had no winner
     76        the lock was lost
     126, 127  the command cannot be run, or was not found`
 

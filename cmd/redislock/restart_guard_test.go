@@ -28,6 +28,7 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	limited := s.start(t, "run", "--wait", "1s", "--quiet", "-E", "0", "--restart-guard", "1h", "other", "true")
 	limited.output(codeNotAcquired)
 	require.Contains(t, limited.errOut.String(), "held back for another")
+	require.Regexp(t, `(?s)\n +75 .*restart guard.*\n +76 `, s.output(t, 0, "--help"), "the key is free, so the help must name this cause")
 	waiter.signal(syscall.SIGTERM)
 	waiter.code()
 
