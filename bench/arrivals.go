@@ -15,15 +15,17 @@ import (
 )
 
 // A load is an open loop: requests arrive at random, as a Poisson process, however slowly earlier ones are served. Each
-// has a goroutine and a context of its own, goes to a random peer, and holds one key for a while.
+// has a goroutine and a context of its own, goes to a random peer, and holds one or two keys for a while.
 type load struct {
 	rate    float64 // requests per second
 	hotRate float64 // those of them that go to the hot keys; the others have a key each
 	hotKeys int
+	inPairs bool   // a request for hot keys wants two of them at once
 	prefix  string // of the hot keys, for loads that share a server
 
 	hold     time.Duration // or until the deadline
 	deadline time.Duration // of a request; 0: requestTimeout
+	maxWait  time.Duration // for its keys; 0: until the deadline
 }
 
 // requestTimeout is the usual deadline of a request's context.
@@ -33,10 +35,10 @@ const requestTimeout = 3 * time.Second
 type request struct {
 	at      time.Duration // since the load began
 	process int
-	key     string
-	guard   *atomic.Int32 // of a hot key: how many have held it
+	keys    []string
+	guards  []*atomic.Int32 // of hot keys: how many have held each
 
-	wait     time.Duration // from its arrival to holding the lock, or to its deadline
+	wait     time.Duration // from its arrival to holding the lock, or to giving up
 	acquired bool
 	finished bool // its hold ended before its deadline
 	timedOut bool
@@ -51,13 +53,24 @@ func (l load) plan(seed uint64, processes int, span time.Duration) (all []reques
 		if at += time.Duration(random.ExpFloat64() / l.rate * float64(time.Second)); at >= span {
 			return all
 		}
-		r := request{at: at, process: random.IntN(processes), key: fmt.Sprint("free", seed, "-", len(all))}
+		r := request{at: at, process: random.IntN(processes)}
 		if random.Float64()*l.rate < l.hotRate {
-			i := random.IntN(l.hotKeys)
-			r.key, r.guard = fmt.Sprint(l.prefix, "hot", i), &guards[i]
+			for _, i := range l.drawHotKeys(random) {
+				r.keys, r.guards = append(r.keys, fmt.Sprint(l.prefix, "hot", i)), append(r.guards, &guards[i])
+			}
+		} else {
+			r.keys = []string{fmt.Sprint("free", seed, "-", len(all))}
 		}
 		all = append(all, r)
 	}
+}
+
+// drawHotKeys returns the numbers of the hot keys that a request wants.
+func (l load) drawHotKeys(random *rand.Rand) []int {
+	if l.inPairs {
+		return random.Perm(l.hotKeys)[:2]
+	}
+	return []int{random.IntN(l.hotKeys)}
 }
 
 // play is like offer, and fails if a request does.
@@ -94,12 +107,13 @@ func (l load) offer(ctx context.Context, peers []peer, requests []request) error
 
 func (l load) serve(ctx context.Context, p peer, r *request, arrived time.Duration) {
 	deadline := cmp.Or(l.deadline, requestTimeout)
-	ctx, cancel := context.WithTimeout(ctx, deadline)
+	maxWait := cmp.Or(l.maxWait, deadline)
+	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	release, err := p.Acquire(ctx, r.key)
+	release, err := acquire(ctx, p, r.keys)
 	r.wait, r.acquired = now()-arrived, err == nil
 	if err != nil {
-		if r.timedOut = r.wait >= deadline || errors.Is(err, redislock.ErrNotAcquired); !r.timedOut {
+		if r.timedOut = r.wait >= maxWait || errors.Is(err, redislock.ErrNotAcquired); !r.timedOut {
 			r.err = fmt.Errorf("acquire: %w", err)
 		}
 		return
@@ -112,24 +126,29 @@ func (l load) serve(ctx context.Context, p peer, r *request, arrived time.Durati
 	}
 }
 
-// work holds the key for a span, or until the deadline. Only work that finishes must have had the key to itself:
+// work holds the keys for a span, or until the deadline. Only work that finishes must have had them to itself:
 // rueidislock releases at the deadline, so the next holder may begin before this goroutine wakes.
 func (r *request) work(span, deadline time.Duration) {
-	var turn int32
-	if r.guard != nil {
-		turn = r.guard.Add(1)
+	turns := make([]int32, len(r.guards))
+	for i, guard := range r.guards {
+		turns[i] = guard.Add(1)
 	}
 	time.Sleep(min(span, deadline-now()))
-	shared := r.guard != nil && r.guard.Load() != turn
-	if r.finished = now() < deadline; r.finished && shared {
-		r.err = fmt.Errorf("too many hold %s at the same time", r.key)
+	var shared error
+	for i, guard := range r.guards {
+		if guard.Load() != turns[i] {
+			shared = fmt.Errorf("too many hold %s at the same time", r.keys[i])
+		}
+	}
+	if r.finished = now() < deadline; r.finished {
+		r.err = shared
 	}
 }
 
 // waits returns how long the requests for hot keys and for free ones waited, sorted, and how many timed out.
 func waits(requests []request) (hot, free []time.Duration, timedOut int) {
 	for _, r := range requests {
-		if r.guard != nil {
+		if r.guards != nil {
 			hot = append(hot, r.wait)
 		} else {
 			free = append(free, r.wait)

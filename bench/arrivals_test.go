@@ -16,7 +16,7 @@ func TestArrivalsAreAPoissonProcess(t *testing.T) {
 	require.InEpsilon(t, 100_000, len(requests), 0.02)
 	byKey, byProcess, longGaps := make(map[string]int), make(map[int]int), 0
 	for i, r := range requests {
-		byKey[r.key]++
+		byKey[r.keys[0]]++
 		byProcess[r.process]++
 		if i > 0 && r.at-requests[i-1].at > time.Millisecond {
 			longGaps++

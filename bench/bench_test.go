@@ -213,7 +213,7 @@ func TestDefaultRunHasFaultsAndEndsWithTheLargestFleets(t *testing.T) {
 	for _, s := range (options{scenarios: regexp.MustCompile("."), skip: regexp.MustCompile("^$")}).plan() {
 		names = append(names, s.name)
 	}
-	require.Subset(t, names, []string{"quorum/16-hung", "quorum/16-killed", "cluster/16-hung", "overload/shared", "crowd"})
+	require.Subset(t, names, []string{"quorum/16-hung", "quorum/16-killed", "cluster/16-hung", "overload/shared", "crowd", "transfers/250"})
 	require.Equal(t, []string{"managers/1000", "cluster/1000-managers"}, names[len(names)-2:])
 }
 

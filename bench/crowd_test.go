@@ -13,7 +13,7 @@ func TestJobEndsWithItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := load{hold: 300 * time.Millisecond, deadline: time.Second}
 		for waited, finishes := range map[time.Duration]bool{600 * time.Millisecond: true, 800 * time.Millisecond: false, time.Second: false} {
-			var r request
+			r := request{keys: []string{"key"}}
 			arrived := now() - waited
 			l.serve(t.Context(), unguarded{}, &r, arrived)
 			require.Equal(t, finishes, r.finished, waited)

@@ -37,6 +37,14 @@ func (p *bsmProcess) Acquire(ctx context.Context, key string) (func() error, err
 	return func() error { return lock.Release(context.Background()) }, nil
 }
 
+func (p *bsmProcess) AcquireAll(ctx context.Context, keys []string) (func() error, error) {
+	lock, err := p.locker.ObtainMulti(ctx, keys, p.ttl, &bsm.Options{RetryStrategy: p.retry})
+	if err != nil {
+		return nil, err
+	}
+	return func() error { return lock.Release(context.Background()) }, nil
+}
+
 func (p *bsmProcess) Keep(ctx context.Context, key string) (func() bool, func() error, error) {
 	lock, err := p.locker.Obtain(ctx, key, p.ttl, &bsm.Options{RetryStrategy: p.retry})
 	if err != nil {

@@ -48,7 +48,7 @@ var impatientPeer = contender{
 	inRedis: same,
 }
 
-// openWithOption opens peers that pass the option to each Acquire.
+// openWithOption opens peers that pass the option to each Acquire and AcquireAll.
 func openWithOption(open opener, option redislock.LockOption) opener {
 	return func(addrs []string, ttl time.Duration, s settings) (peer, error) {
 		p, err := open(addrs, ttl, s)
@@ -63,7 +63,7 @@ type redislockProcess struct {
 	client  redis.UniversalClient
 	manager *redislock.LockManager
 	ttl     time.Duration
-	options []redislock.LockOption // of Acquire
+	options []redislock.LockOption // of Acquire and AcquireAll
 }
 
 func (p *redislockProcess) addOption(option redislock.LockOption) {
@@ -110,7 +110,7 @@ func (p *redislockProcess) Permit(ctx context.Context, key string, limit int) (f
 }
 
 func (p *redislockProcess) AcquireAll(ctx context.Context, keys []string) (func() error, error) {
-	lock := p.manager.LockAll(ctx, keys, p.ttl)
+	lock := p.manager.LockAll(ctx, keys, p.ttl, p.options...)
 	return lock.Unlock, lock.Wait().Err
 }
 

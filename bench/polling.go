@@ -15,7 +15,7 @@ var pollingCandidates = []settings{
 }
 
 const whyPolling = "Waiters poll every 5 ms. Longer intervals give more locks a second, but only because the last holder takes the key again. " +
-	"In a service they poll every 1 ms, which gives the shortest waits. " +
+	"In a service and for transfers they poll every 1 ms, which gives the shortest waits. " +
 	"In `parked`, `crowd` and `overload/shared` they poll every 100 ms, as fast polling would saturate the server. " +
 	"In the last two, redsync keeps its default delay instead. " +
 	"The pool has 20, 64 or 256 connections, depending on the scenario."

@@ -12,11 +12,12 @@ import (
 type kind string
 
 const (
-	ofService kind = "service"
-	ofCrowd   kind = "crowd"
-	ofReaders kind = "reads"
-	ofPermits kind = "permits"
-	ofSeveral kind = "several"
+	ofService   kind = "service"
+	ofCrowd     kind = "crowd"
+	ofReaders   kind = "reads"
+	ofPermits   kind = "permits"
+	ofSeveral   kind = "several"
+	ofTransfers kind = "transfers"
 )
 
 // kindOf returns the kind of a scenario, or the first part of its name if it has none.
@@ -89,12 +90,7 @@ func gathering(quick bool) scenario {
 			names := []string{d.names[pair[0]], d.names[pair[1]]}
 			p := peers[i%len(peers)]
 			d.claims[i].keys = pair[:]
-			d.claims[i].acquire = func(ctx context.Context) (func() error, error) {
-				if p, ok := p.(gatherer); ok {
-					return p.AcquireAll(ctx, names)
-				}
-				return oneByOne(ctx, p, names)
-			}
+			d.claims[i].acquire = func(ctx context.Context) (func() error, error) { return acquire(ctx, p, names) }
 		}
 		return b.work(ctx, d, nil)
 	}
@@ -105,6 +101,17 @@ func gathering(quick bool) scenario {
 func pairOf(caller int) [2]int {
 	first, others := caller%6, caller/6%5
 	return [2]int{first, (first + 1 + others) % 6}
+}
+
+// acquire acquires one or more keys, with one call if the peer has one for that.
+func acquire(ctx context.Context, p peer, keys []string) (release func() error, err error) {
+	if len(keys) == 1 {
+		return p.Acquire(ctx, keys[0])
+	}
+	if p, ok := p.(gatherer); ok {
+		return p.AcquireAll(ctx, keys)
+	}
+	return oneByOne(ctx, p, keys)
 }
 
 // oneByOne acquires keys in the order given.

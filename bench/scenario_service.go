@@ -67,15 +67,7 @@ func (b *bench) endure(ctx context.Context, l load, peers []peer, span time.Dura
 		return nil, err
 	}
 	requests := l.plan(seed+1, len(peers), span)
-	runtime.GC()
-	before, err := b.site.spent()
-	if err != nil {
-		return nil, err
-	}
-	if err := l.play(ctx, peers, requests); err != nil {
-		return nil, err
-	}
-	after, err := b.site.spent()
+	spent, err := b.costOf(ctx, l, peers, requests)
 	if err != nil {
 		return nil, err
 	}
@@ -84,8 +76,22 @@ func (b *bench) endure(ctx context.Context, l load, peers []peer, span time.Dura
 	for _, p := range percentiles {
 		f[waitFigure("hot", p)], f[waitFigure("free", p)] = micros(percentile(hot, p)), micros(percentile(free, p))
 	}
-	after.since(before).record(f, len(requests)-timedOut)
+	spent.record(f, len(requests)-timedOut)
 	return f, nil
+}
+
+// costOf plays the requests, and returns what was spent on them.
+func (b *bench) costOf(ctx context.Context, l load, peers []peer, requests []request) (cost, error) {
+	runtime.GC()
+	before, err := b.site.spent()
+	if err != nil {
+		return cost{}, err
+	}
+	if err := l.play(ctx, peers, requests); err != nil {
+		return cost{}, err
+	}
+	after, err := b.site.spent()
+	return after.since(before), err
 }
 
 // waitFigure names a percentile of the wait for a "hot" or a "free" key.

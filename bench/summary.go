@@ -73,6 +73,7 @@ func (r *results) summary() string {
 	d.scale(single, cluster)
 	d.headlineOverload()
 	d.headlineCrowd()
+	d.headlineTransfers()
 	d.text("### Method")
 	d.method(r)
 	return d.String()
@@ -187,6 +188,25 @@ func (d *document) headlineCrowd() {
 		"A job is cancelled %g s after it arrives. The wait timeout is %g s.",
 		millis(crowd.work), crowd.managers, crowd.capacity(), crowd.deadline.Seconds(), crowdWait.Seconds())
 	d.table(append([]string{"finished jobs per second"}, libraries...), rows)
+}
+
+func (d *document) headlineTransfers() {
+	loop := d.samples.bestTrying()
+	libraries := []string{redislockPeer.name, sheddingPeer.name, loop, bsmPeer.name}
+	show := several(median("finished/s", 1), median(waitFigure("hot", 99), 1000))
+	var rows [][]string
+	for _, rate := range transferRates {
+		rows = d.appendRow(rows, fmt.Sprint(rate), transfersName(rate), libraries, show)
+	}
+	if rows == nil {
+		return
+	}
+	d.text("Transfers hold 2 of %d accounts for %g ms, or give up after %g s. Served per second / 99th percentile wait, ms:",
+		accounts, millis(transferring.work), transferWait.Seconds())
+	d.table([]string{
+		"arrivals/s", "LockAll", fmt.Sprintf("LockAll, giving up after %v", shortWait),
+		strings.TrimPrefix(loop, "redislock, "), bsmPeer.name + "'s ObtainMulti",
+	}, rows)
 }
 
 // figureRows returns a row for each figure whose scenario was measured.
