@@ -107,12 +107,12 @@ func (s *site) removeReplicas() error {
 
 // checklistFigures are the rows of the table. The advised contenders take part in their scenarios.
 var checklistFigures = []headlineFigure{
-	{readmeService, waitFigure("hot", 99), "+ 1 ms, the service: hot key, 99th percentile, ms", 1000},
+	{readmeService, waitFigure("hot", 99), describeService(readmeService) + ": hot key, 99th percentile, ms", 1000},
 	{readmeService, waitFigure("free", 50), "free key, median, ms", 1000},
 	{readmeService, "server-us/pair", "master's CPU per lock, µs", 1},
 	{oneKeyOfSixteen, "pairs/s", "one key, 16 managers: locks per second", 1},
 	{"contended/1x64@1ms", "pairs/s", "one key, 64 callers of one manager: locks per second", 1},
-	{farService, waitFigure("hot", 99), "+ 2.3 ms, the service: hot key, 99th percentile, ms", 1000},
+	{farService, waitFigure("hot", 99), describeService(farService) + ": hot key, 99th percentile, ms", 1000},
 	{farService, waitFigure("hot", 50), "hot key, median, ms", 1000},
 	{"contended/16x1@2.3ms", "pairs/s", "one key, 16 managers: locks per second", 1},
 	{"contended/16x1@2.3ms", "acquire-p99-us", "their wait, 99th percentile, ms", 1000},
@@ -129,11 +129,13 @@ func measuresChecklist(scenario string) bool {
 	return slices.ContainsFunc(checklistFigures, func(f headlineFigure) bool { return f.scenario == scenario })
 }
 
+// inChecklist are the libraries of a service, with the guard beside the defaults, and then the two that wait for a replica.
+var inChecklist = slices.Concat(inService[:1], []string{guardPeer.name}, inService[1:], []string{replicasPeer.name, waitPeer.name})
+
 // checklist returns the table that docs/performance.md shows. The summary on that page names the run.
 func (r *results) checklist() string {
 	d := r.document()
-	libraries := append(slices.Clip(inReadme), replicasPeer.name, waitPeer.name)
-	d.table(append([]string{""}, libraries...), d.figureRows(libraries, checklistFigures))
+	d.table(append([]string{""}, inChecklist...), d.figureRows(inChecklist, checklistFigures))
 	return d.String()
 }
 

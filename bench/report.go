@@ -104,7 +104,7 @@ type document struct {
 func (d *document) text(format string, a ...any)  { fmt.Fprintf(d, format+"\n\n", a...) }
 func (d *document) title(format string, a ...any) { d.text("## "+format, a...) }
 
-// table writes rows of cells under a head; the first column is text.
+// table writes rows of cells under a head; the first column is text. A note explains saturationMark, if a cell has it.
 func (d *document) table(head []string, rows [][]string) {
 	line := func(cells []string) { fmt.Fprintf(d, "| %s |\n", strings.Join(cells, " | ")) }
 	line(head)
@@ -118,6 +118,9 @@ func (d *document) table(head []string, rows [][]string) {
 		line(row)
 	}
 	d.WriteByte('\n')
+	if strings.Contains(strings.Join(slices.Concat(rows...), ""), saturationMark) {
+		d.text("%s At least one round saturated the machine.", saturationMark)
+	}
 }
 
 // A cell shows some figures of one library in one scenario.

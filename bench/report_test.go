@@ -219,8 +219,9 @@ func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
 func TestReadmeShowsAServiceWithOneMillisecondAdded(t *testing.T) {
 	r := someService("service/1000@1ms")
 	r.Samples = append(r.Samples, sample{Scenario: readmeService, Peer: guardPeer.name, Figures: figures{waitFigure("hot", 99): 120_000}})
-	require.Contains(t, r.readme(), "hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – |\n")
-	require.Contains(t, r.checklist(), "hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – | – |\n")
+	require.Contains(t, r.readme(), "| redislock | 99 | 3 |\n| redislock, WithRestartGuard | 120 | – |\n")
+	require.Contains(t, r.readme(), "| redislock, guard and WithReplicas | – | – |\n| SET NX and WAIT | – | – |\n\n")
+	require.Contains(t, r.checklist(), "| 1,000 requests a second, + 1 ms: hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – | – |\n")
 	guard := find(t, r.Samples.targets(), "WithRestartGuard, + 1 ms, hot key")
 	require.Equal(t, "1.21", guard.ratio)
 	require.False(t, guard.reached)
@@ -335,7 +336,7 @@ func TestFailureAndSaturationAreShownForEveryLibrary(t *testing.T) {
 		{Scenario: "cluster/1000-managers", Peer: redislockPeer.name, Failure: "hangs"},
 	}}
 	for _, text := range []string{
-		"| free key, median, ms | failed | failed | – | 300 (saturated) | 0.30 |", "| 16 | failed | – |",
+		"| free key, median, ms | failed | failed | – | 300† | 0.30 |", "| 16 | failed | – |",
 		"| 1,000, one server: **saturated** |", "| 1,000, cluster of three: **failed** | – |",
 	} {
 		require.Contains(t, r.summary(), text)
@@ -343,6 +344,31 @@ func TestFailureAndSaturationAreShownForEveryLibrary(t *testing.T) {
 	require.Contains(t, r.report(), "- managers/1000, redislock: the machine was saturated")
 	require.Contains(t, r.report(), "16 goroutines: 1.2 times the best peer | failed |  |  | **no** |")
 	require.Regexp(t, `failed +failed +saturated\n`, r.figures())
+}
+
+func TestOneSaturatedRoundMarksItsCellsInEveryTable(t *testing.T) {
+	r := new(results)
+	add := func(round int, freeWait float64) {
+		f := figures{"ping-us": 1000, waitFigure("free", 50): freeWait, waitFigure("hot", 99): 84_000}
+		for _, scenario := range []string{readmeService, serviceName(lightRate)} {
+			for _, peer := range []string{redislockPeer.name, guardPeer.name} {
+				r.Samples = append(r.Samples, sample{Scenario: scenario, Peer: peer, Round: round, Figures: f})
+			}
+		}
+	}
+	pages := func() []string { return []string{r.readme(), r.checklist(), r.summary(), r.report()} }
+	add(0, 1500)
+	add(1, 1500)
+	for _, page := range pages() {
+		require.NotContains(t, page, "†")
+	}
+	add(2, 9000)
+	for _, page := range pages() {
+		require.Regexp(t, `\| (84|84,000 µs)† \|`, page)
+		require.Contains(t, page, "|\n\n† At least one round saturated the machine.\n")
+	}
+	require.Contains(t, r.report(), "| 84,000 µs† | 84,000 µs† |")
+	require.Regexp(t, `saturated +saturated\n`, r.figures())
 }
 
 func TestFiguresFitAScreen(t *testing.T) {

@@ -114,7 +114,7 @@ func (s samples) rounds(scenario, peer string) (some samples) {
 // The states in which figures are missing, or measure the machine more than the lock.
 const (
 	failed    = "failed"    // in every round
-	saturated = "saturated" // the median wait for a free key exceeds the round trip by more than backlog
+	saturated = "saturated" // in at least one round
 )
 
 // backlog is several times what any of the libraries adds to a round trip while it gets a core.
@@ -122,15 +122,32 @@ const backlog = 2500 * time.Microsecond
 
 // state returns failed, saturated, or "".
 func (s samples) state(scenario, peer string) string {
-	roundTrip := s.ping(scenario)
-	if peer == replicasPeer.name || peer == waitPeer.name {
-		roundTrip *= 2 // by way of a replica
-	}
 	switch rounds := s.rounds(scenario, peer); {
 	case rounds != nil && !slices.ContainsFunc(rounds, func(one sample) bool { return one.Failure == "" }):
 		return failed
-	case s.of(scenario, peer, waitFigure("free", 50)).median > roundTrip+micros(backlog):
+	case slices.ContainsFunc(rounds, sample.saturated):
 		return saturated
+	}
+	return ""
+}
+
+// saturated reports whether the round succeeded, with a median wait for a free key that exceeds the round trip by more
+// than backlog.
+func (s sample) saturated() bool {
+	roundTrip := s.Figures["ping-us"]
+	if s.Peer == replicasPeer.name || s.Peer == waitPeer.name {
+		roundTrip *= 2 // by way of a replica
+	}
+	return s.Failure == "" && s.Figures[waitFigure("free", 50)] > roundTrip+micros(backlog)
+}
+
+// saturationMark follows a figure that has a saturated round.
+const saturationMark = "†"
+
+// mark returns what follows a peer's figures in a table: saturationMark, or "".
+func (s samples) mark(scenario, peer string) string {
+	if s.state(scenario, peer) == saturated {
+		return saturationMark
 	}
 	return ""
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -47,18 +46,17 @@ var faults = []headlineFigure{
 // inService are the columns of a service's tables.
 var inService = []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.name, bsmPeer.name, rueidislockPeer.name}
 
-// inReadme has the guard beside the defaults.
-var inReadme = slices.Insert(slices.Clone(inService), 1, guardPeer.name)
-
-// readme returns the table that the project's README shows.
+// readme returns the table that the project's README shows: what each level of safety costs a service.
 func (r *results) readme() string {
 	d := r.document()
-	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s",
-		thousands(lightRate), millis(near), r.CPUs, theService)
-	d.table(append([]string{""}, inReadme...), d.figureRows(inReadme, []headlineFigure{
-		{readmeService, waitFigure("hot", 99), "wait for a hot key, 99th percentile, ms", 1000},
-		{readmeService, waitFigure("free", 50), "wait for a free key, median, ms", 1000},
-	}))
+	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s\n"+
+		"The last two rows wait for a replica.", thousands(lightRate), millis(near), r.CPUs, theService)
+	hot, free := median(waitFigure("hot", 99), 1000), median(waitFigure("free", 50), 1000)
+	var rows [][]string
+	for _, library := range inChecklist {
+		rows = append(rows, []string{library, d.cell(readmeService, library, hot), d.cell(readmeService, library, free)})
+	}
+	d.table([]string{"wait, ms", "hot key, 99th percentile", "free key, median"}, rows)
 	return d.String()
 }
 
@@ -231,14 +229,10 @@ func (d *document) appendRow(rows [][]string, text, scenario string, libraries [
 
 // cell shows a library's figures in a scenario, and its state.
 func (d *document) cell(scenario, library string, show cell) string {
-	text := show(func(figure string) summary { return d.samples.of(scenario, library, figure) })
-	switch d.samples.state(scenario, library) {
-	case failed:
+	if d.samples.state(scenario, library) == failed {
 		return failed
-	case saturated:
-		return text + " (" + saturated + ")"
 	}
-	return text
+	return show(func(figure string) summary { return d.samples.of(scenario, library, figure) }) + d.samples.mark(scenario, library)
 }
 
 // theService explains the scenario.

@@ -81,7 +81,7 @@ func (d *document) failures() {
 				trouble += ", for a key that nobody held"
 			}
 		}
-		if trouble == "" && (samples{one}).state(one.Scenario, one.Peer) == saturated {
+		if trouble == "" && one.saturated() {
 			trouble = "the machine was saturated"
 		}
 		if trouble == "" {

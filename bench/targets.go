@@ -143,7 +143,7 @@ func (s samples) compareBy(scenario, who, other, figure, unit string) (v verdict
 		v.failed = s.state(scenario, who) == failed
 		return v
 	}
-	v.ours, v.against = thousands(us.median)+unit, thousands(them.median)+unit
+	v.ours, v.against = thousands(us.median)+unit+s.mark(scenario, who), thousands(them.median)+unit+s.mark(scenario, other)
 	v.ratio = hundredths(ratio.median) + rangeOf(ratio)
 	v.measured, v.times = true, ratio.median
 	return v
