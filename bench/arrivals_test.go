@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -87,6 +88,14 @@ func TestEachLibraryRunsTheServiceScenario(t *testing.T) {
 		require.Positive(t, one.Figures[waitFigure("hot", 99)], one.Peer)
 		require.Positive(t, one.Figures[waitFigure("free", 50)], one.Peer)
 		require.GreaterOrEqual(t, one.Figures["commands/pair"], 2.0, one.Peer)
+	}
+}
+
+// After a stall, a manager has up to about 15 connections to each master.
+func TestFleetsFitTheLimitOfDescriptorsAfterAStall(t *testing.T) {
+	const limit, toEachMaster = 20_000, 15
+	for on, masters := range map[topology]int{single: 1, cluster: nodes} {
+		require.LessOrEqual(t, slices.Max(fleets[on])*masters*toEachMaster, limit*3/4, on)
 	}
 }
 

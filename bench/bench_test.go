@@ -214,7 +214,7 @@ func TestDefaultRunHasFaultsAndEndsWithTheLargestFleets(t *testing.T) {
 		names = append(names, s.name)
 	}
 	require.Subset(t, names, []string{"quorum/16-hung", "quorum/16-killed", "cluster/16-hung", "overload/shared", "crowd", "transfers/250"})
-	require.Equal(t, []string{"managers/1000", "cluster/1000-managers"}, names[len(names)-2:])
+	require.Equal(t, []string{"managers/1000", "cluster/300-managers"}, names[len(names)-2:])
 }
 
 // A caller that was left behind in the warm-up says nothing about the measurement that follows.

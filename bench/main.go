@@ -50,7 +50,7 @@ func main() {
 	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
 	flag.DurationVar(&o.span, "for", defaultSpan, "how long each measurement of throughput takes; open loops take a multiple")
 	flag.IntVar(&o.rate, "rate", 0, "requests a second of the heavier service; 0: the highest that all libraries keep up with in a trial")
-	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks, 1,000 managers or overload on free keys")
+	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks, large fleets or overload on free keys")
 	flag.BoolVar(&o.trial, "trial", false, "compare the settings that each peer could have, in place of the peers")
 	flag.StringVar(&o.profile, "cpuprofile", "", "`file` for a profile of the client over the whole run: name one scenario and one peer")
 	flag.IntVar(&o.keys, "keys", recoveryKeys, "with -recovery: how many keys the callers share")

@@ -333,11 +333,11 @@ func TestFailureAndSaturationAreShownForEveryLibrary(t *testing.T) {
 		{Scenario: "service/1000", Peer: rueidislockPeer.name, Figures: figures{"ping-us": 50, "free-p50-us": 300}},
 		{Scenario: "uncontended/16", Peer: redislockPeer.name, Failure: "hangs"},
 		{Scenario: "managers/1000", Peer: redislockPeer.name, Figures: slow},
-		{Scenario: "cluster/1000-managers", Peer: redislockPeer.name, Failure: "hangs"},
+		{Scenario: "cluster/300-managers", Peer: redislockPeer.name, Failure: "hangs"},
 	}}
 	for _, text := range []string{
 		"| free key, median, ms | failed | failed | – | 300† | 0.30 |", "| 16 | failed | – |",
-		"| 1,000, one server: **saturated** |", "| 1,000, cluster of three: **failed** | – |",
+		"| 1,000, one server: **saturated** |", "| 300, cluster of three: **failed** | – |",
 	} {
 		require.Contains(t, r.summary(), text)
 	}

@@ -96,11 +96,14 @@ func scenarios(quick bool) (all []scenario) {
 		all = append(all, renewal(100_000, quick), overload.scenario(quick))
 	}
 	all = append(all, overload.onSharedKeys().scenario(quick), crowd.scenario(quick))
-	for _, managers := range fleetsOf(quick) {
+	for _, rate := range transferRates {
+		all = append(all, transfers(rate, quick))
+	}
+	for _, managers := range fleetsOf(single, quick) {
 		all = append(all, scale(single, managers))
 	}
 	all = append(all, topologies(quick)...)
-	for _, managers := range fleetsOf(quick) {
+	for _, managers := range fleetsOf(cluster, quick) {
 		all = append(all, scale(cluster, managers))
 	}
 	return all

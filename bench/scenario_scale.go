@@ -7,15 +7,16 @@ import (
 	"time"
 )
 
-// fleets are the numbers of managers at which scale is measured.
-var fleets = []int{100, 1000}
+// fleets are the numbers of managers at which scale is measured. All their connections are descriptors of one process,
+// and a manager on a cluster has connections to each master, the more after a stall.
+var fleets = map[topology][]int{single: {100, 1000}, cluster: {100, 300}}
 
 // fleetsOf returns those of a run.
-func fleetsOf(quick bool) []int {
+func fleetsOf(on topology, quick bool) []int {
 	if quick {
-		return fleets[:1]
+		return fleets[on][:1]
 	}
-	return fleets
+	return fleets[on]
 }
 
 // ratePerManager is how many locks each of them takes in a second: too few to share a pipeline.
@@ -38,7 +39,7 @@ func scale(on topology, managers int) scenario {
 	rate := float64(ratePerManager * managers)
 	l := load{rate: rate, hotRate: rate / 10, hotKeys: max(1, managers/10), hold: 2 * time.Millisecond}
 	return scenario{
-		name: scaleName(on, managers), on: on, rounds: 1, limit: 2 * time.Minute, last: managers > fleets[0],
+		name: scaleName(on, managers), on: on, rounds: 1, limit: 2 * time.Minute, last: managers > fleets[on][0],
 		use:   use{processes: managers, ttl: ttl, arriving: true},
 		takes: builds,
 		measure: func(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {

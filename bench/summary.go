@@ -259,7 +259,7 @@ func nameOfWay(scenario string) string {
 func (d *document) scale(on ...topology) {
 	var rows [][]string
 	for _, on := range on {
-		for _, managers := range fleets {
+		for _, managers := range fleets[on] {
 			of := func(figure string) summary { return d.samples.of(scaleName(on, managers), redislockPeer.name, figure) }
 			if d.samples.rounds(scaleName(on, managers), redislockPeer.name) == nil {
 				continue
