@@ -2,5 +2,5 @@
 // remedy the harm must show, and with it not.
 //
 // The rows take minutes, and run only with -stage, as make remedies does. Without that flag, the package checks that the
-// table and the manual agree, and that its servers differ from servers as installed only by the checklist.
+// table and the manual agree.
 package remedies

@@ -23,9 +23,8 @@ import (
 
 // redistest tunes its servers for quick tests, which can hide a fault of servers as installed. This file undoes that.
 //
-// A few stages use redistest.Start or startServer, which take no snapshots, and shorten repl-diskless-sync-delay. That cannot
-// matter: none of them restarts a server, which would read a snapshot, and their replicas get their only full copy
-// before the fault.
+// A few stages use the servers of redistest.Start or startServer as they are, without snapshots, and shorten
+// repl-diskless-sync-delay. That cannot matter: they restart no server, and copy to a replica only before the fault.
 
 type settings = checklist.Settings
 
@@ -34,6 +33,7 @@ type settings = checklist.Settings
 var ownSettings = []string{
 	"bind", "port", "unixsocket", "dir", "logfile",
 	"replicaof", "cluster-enabled", "cluster-announce-ip", "cluster-announce-port", "cluster-announce-bus-port",
+	"databases", // which newer servers set to 1 in a cluster
 }
 
 // failoverTimeout is the one setting in which Sentinels differ. Those that tie in an election, as they can on a busy
@@ -165,6 +165,9 @@ func watched(t *testing.T, watcher *redis.Client) settings {
 }
 
 func TestSitesDifferFromInstalledServersOnlyByTheChecklist(t *testing.T) {
+	if !*staging {
+		t.Skip("starts the servers of the rows: run make remedies")
+	}
 	lines := readChecklist(t)
 	for name, c := range map[string]struct {
 		start topology
