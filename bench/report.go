@@ -119,7 +119,7 @@ func (d *document) table(head []string, rows [][]string) {
 	}
 	d.WriteByte('\n')
 	if strings.Contains(strings.Join(slices.Concat(rows...), ""), saturationMark) {
-		d.text("%s At least one round saturated the machine.", saturationMark)
+		d.text("%s Some rounds were saturated.", saturationMark)
 	}
 }
 

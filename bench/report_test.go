@@ -365,7 +365,7 @@ func TestOneSaturatedRoundMarksItsCellsInEveryTable(t *testing.T) {
 	add(2, 9000)
 	for _, page := range pages() {
 		require.Regexp(t, `\| (84|84,000 µs)† \|`, page)
-		require.Contains(t, page, "|\n\n† At least one round saturated the machine.\n")
+		require.Contains(t, page, "|\n\n† Some rounds were saturated.\n")
 	}
 	require.Contains(t, r.report(), "| 84,000 µs† | 84,000 µs† |")
 	require.Regexp(t, `saturated +saturated\n`, r.figures())

@@ -50,7 +50,7 @@ var inService = []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.na
 func (r *results) readme() string {
 	d := r.document()
 	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s\n"+
-		"The last two rows wait for a replica.", thousands(lightRate), millis(near), r.CPUs, theService)
+		"The last two wait for a replica.", thousands(lightRate), millis(near), r.CPUs, theService)
 	hot, free := median(waitFigure("hot", 99), 1000), median(waitFigure("free", 50), 1000)
 	var rows [][]string
 	for _, library := range inChecklist {
@@ -191,7 +191,9 @@ func (d *document) headlineCrowd() {
 func (d *document) headlineTransfers() {
 	loop := d.samples.bestTrying()
 	libraries := []string{redislockPeer.name, sheddingPeer.name, loop, bsmPeer.name}
-	show := several(median("finished/s", 1), median(waitFigure("hot", 99), 1000))
+	show := func(of func(string) summary) string {
+		return fmt.Sprintf("%s (%s)", median("finished/s", 1)(of), median(waitFigure("hot", 99), 1000)(of))
+	}
 	var rows [][]string
 	for _, rate := range transferRates {
 		rows = d.appendRow(rows, fmt.Sprint(rate), transfersName(rate), libraries, show)
@@ -199,7 +201,7 @@ func (d *document) headlineTransfers() {
 	if rows == nil {
 		return
 	}
-	d.text("Transfers hold 2 of %d accounts for %g ms, or give up after %g s. Served per second / 99th percentile wait, ms:",
+	d.text("Transfers hold 2 of %d accounts for %g ms, or give up after %g s. Served per second (99th percentile wait, ms):",
 		accounts, millis(transferring.work), transferWait.Seconds())
 	d.table([]string{
 		"arrivals/s", "LockAll", fmt.Sprintf("LockAll, giving up after %v", shortWait),

@@ -76,7 +76,7 @@ func TestSummaryShowsTheBestLoopOfTryLockAll(t *testing.T) {
 		r.Samples = append(r.Samples, sample{Scenario: "transfers/250", Peer: tryingPeers[i].name, Figures: f})
 	}
 	require.Contains(t, r.summary(), "| TryLockAll every 15ms |")
-	require.Contains(t, r.summary(), "| 250 | – / – | – / – | 250 / 1 | – / – |\n")
+	require.Contains(t, r.summary(), "| 250 | – (–) | – (–) | 250 (1) | – (–) |\n")
 }
 
 // At the high rate, some transfers are given up. That does not fail the round.
@@ -89,5 +89,5 @@ func TestEachContenderRunsTheTransfers(t *testing.T) {
 		require.Positive(t, one.Figures[waitFigure("hot", 99)], one.Peer)
 		require.LessOrEqual(t, one.Figures["finished/s"], one.Figures["arrived/s"], one.Peer)
 	}
-	require.Regexp(t, `\| 250 \|( [\d.]+ / [\d.,]+ \|){4}\n`, (&results{Samples: samples}).summary())
+	require.Regexp(t, `\| 250 \|( [\d.]+ \([\d.,]+\) \|){4}\n`, (&results{Samples: samples}).summary())
 }
