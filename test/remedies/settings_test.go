@@ -184,7 +184,7 @@ func TestSitesDifferFromInstalledServersOnlyByTheChecklist(t *testing.T) {
 			s, wanted := c.start(t, c.setup), installed(t, c.lines)
 			require.NotEmpty(t, s.servers)
 			for _, server := range s.servers {
-				require.Empty(t, lacking(configuration(t, clientOf(t, server.Addr)), wanted))
+				require.Empty(t, lacking(configuration(t, clientOf(t, server.Addr)), wanted), "a server lacks these values")
 			}
 			if s.sentinels != nil {
 				requireSentinelsByChecklist(t, s)
@@ -208,7 +208,7 @@ func requireSentinelsByChecklist(t *testing.T, s *site) {
 	})
 	for _, watcher := range s.sentinels {
 		client := clientOf(t, watcher.Addr)
-		require.Empty(t, lacking(watched(t, client), wanted))
+		require.Empty(t, lacking(watched(t, client), wanted), "a Sentinel lacks these values")
 		require.Equal(t, pace(t, plain), pace(t, client))
 	}
 }
