@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -84,22 +85,29 @@ var (
 	})
 )
 
+// keepExtending extends a lock ten times a second, so that one extension comes just before its master refuses them.
+func keepExtending(l *redislock.Lock, ttl time.Duration) (stop func()) {
+	var renewals sync.WaitGroup
+	renewing, cancel := context.WithCancel(ctx)
+	renewals.Go(func() {
+		for renewing.Err() == nil && l.Err() == nil {
+			_ = l.Extend(renewing, ttl)
+			time.Sleep(100 * time.Millisecond)
+		}
+	})
+	return func() {
+		cancel()
+		renewals.Wait()
+	}
+}
+
 // In a partition, the holder renews its lock for as long as the old master lets it. It also tries a key that the rival
 // has from the new master, until the partition has healed and the old master is demoted.
 var partition fault = func(t *testing.T, s *site) bool {
 	first := take(t, s.holder, key, short)
 	s.isolate(true)
 	require.NoError(t, first.Extend(ctx, s.ttl))
-	var renewals sync.WaitGroup
-	defer renewals.Wait()
-	renewing, stop := context.WithCancel(ctx)
-	defer stop()
-	renewals.Go(func() {
-		for renewing.Err() == nil && first.Err() == nil {
-			_ = first.Extend(renewing, s.ttl)
-			time.Sleep(100 * time.Millisecond)
-		}
-	})
+	defer keepExtending(first, s.ttl)()
 	s.awaitPromotion(t)
 	twice := bothHeld(first, take(t, s.rival, key, s.ttl))
 
@@ -136,7 +144,7 @@ var freeze fault = func(t *testing.T, s *site) bool {
 var wakesCutOff fault = func(t *testing.T, s *site) bool {
 	require.NoError(t, take(t, s.holder, key, s.ttl).Unlock()) // which waits for the guard's first pause
 	require.NoError(t, s.master.Freeze())
-	s.stallReplicas(t)
+	s.stallReplicas(t, func() {})
 	s.isolate(true)
 	s.awaitPromotion(t)
 	rightful := take(t, s.rival, key, s.ttl, renewed)
@@ -150,6 +158,65 @@ var wakesCutOff fault = func(t *testing.T, s *site) bool {
 	s.isolate(false)
 	s.untilDemoted(t, compete)
 	return twice
+}
+
+// wakesWithAReplica returns the fault in which a cluster's master is frozen, and cut off together with one replica. The
+// other is promoted, and has no replica unless it is given one: by the cluster, or by an operator if byHand is set. Then
+// the old master wakes, and its own replica confirms a grant. That replica waits for only a minute, so the TTL must be short.
+func wakesWithAReplica(byHand bool) fault {
+	return func(t *testing.T, s *site) bool {
+		require.NoError(t, take(t, s.holder, key, s.ttl).Unlock()) // which waits for the guard's first pause
+		require.NoError(t, s.master.Freeze())
+		s.split(s.master, s.replicas[1])
+		heir := clientOf(t, s.replicas[0].Addr)
+		await(t, "the other replica is promoted", func() bool { return replication(heir)["role"] == "master" })
+		if byHand {
+			id, spare := do(t, s.replicas[0], "cluster", "myid"), clientOf(t, s.servers[len(s.servers)-1].Addr)
+			await(t, "another master's replica changes over", func() bool { return spare.Do(ctx, "cluster", "replicate", id).Err() == nil })
+		}
+		rival := s.rivalAt(s.replicas[0])
+		const migration = 20 * time.Second // the cluster waits for 5 s, and so does the full copy
+		second := tryFor(migration+s.ttl, rival, key, s.ttl, renewed)
+
+		require.NoError(t, s.master.Thaw())
+		first := tryFor(downAfter, s.holder, key, s.ttl)
+		s.cutOffHolder()
+		s.split()
+		if second == nil {
+			second = take(t, rival, key, s.ttl)
+		}
+		return bothHeld(first, second)
+	}
+}
+
+// maxLag is min-replicas-max-lag in a forced failover. The checklist's is about as long as a Sentinel needs for one, so
+// that the harm would show only every other time.
+const maxLag = 5 * time.Second
+
+// forcedAfter returns the fault in which the master is cut off with the holder, and an operator forces a failover after
+// a wait. The servers' own failover is switched off, as it would race with the operator's.
+func forcedAfter(wait time.Duration) fault {
+	return func(t *testing.T, s *site) bool {
+		force := func() { do(t, s.replicas[0], "cluster", "failover", "takeover") }
+		if s.sentinels != nil {
+			force = func() { forceSentinel(t, s.sentinels[0]) }
+		}
+		for _, watcher := range s.sentinels {
+			do(t, watcher, "sentinel", "set", redisserver.MasterName, "quorum", len(s.sentinels)+1)
+		}
+		for _, replica := range s.replicas {
+			configure(t, replica, settings{"cluster-replica-no-failover": "yes"})
+		}
+		configure(t, s.master, settings{"min-replicas-max-lag": fmt.Sprint(maxLag.Seconds())})
+		first := take(t, s.holder, key, s.ttl)
+		// WAIT asks for acknowledgements, so the last one comes just before the cut.
+		s.stallReplicas(t, func() { do(t, s.master, "wait", len(s.replicas)+1, 10) })
+		s.isolate(true)
+		defer keepExtending(first, s.ttl)()
+		time.Sleep(wait)
+		force()
+		return bothHeld(first, take(t, s.rivalAt(s.awaitPromotion(t)), key, s.ttl))
+	}
 }
 
 // keyIsDeleted reports whether the first holder can still extend its lock, after its key was deleted and taken again.

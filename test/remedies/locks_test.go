@@ -50,15 +50,21 @@ func try(m *redislock.LockManager, key string, ttl time.Duration, opts ...redisl
 	return l
 }
 
-// take tries until it has the lock. So a remedy fails its row if it works only by granting nothing any more.
-func take(t *testing.T, m *redislock.LockManager, key string, ttl time.Duration, opts ...redislock.LockOption) (l *redislock.Lock) {
-	t.Helper()
-	end := time.Now().Add(checklistTTL + harness.Patience) // the longest pause comes first
-	for l = try(m, key, ttl, opts...); l == nil; l = try(m, key, ttl, opts...) {
-		if time.Now().After(end) {
-			harness.Hangs(t, "no try gets "+key)
+// tryFor returns nil unless one of the tries in that time gets the lock.
+func tryFor(limit time.Duration, m *redislock.LockManager, key string, ttl time.Duration, opts ...redislock.LockOption) *redislock.Lock {
+	for end := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
+		if l := try(m, key, ttl, opts...); l != nil || time.Now().After(end) {
+			return l
 		}
-		time.Sleep(50 * time.Millisecond)
+	}
+}
+
+// take tries until it has the lock. So a remedy fails its row if it works only by granting nothing any more.
+func take(t *testing.T, m *redislock.LockManager, key string, ttl time.Duration, opts ...redislock.LockOption) *redislock.Lock {
+	t.Helper()
+	l := tryFor(checklistTTL+harness.Patience, m, key, ttl, opts...) // the longest pause comes first
+	if l == nil {
+		harness.Hangs(t, "no try gets "+key)
 	}
 	return l
 }

@@ -68,7 +68,7 @@ type site struct {
 	servers, sentinels []*redisserver.Server
 
 	master   *redisserver.Server
-	replicas []*redis.Client
+	replicas []*redisserver.Server
 	front    *redistest.Proxy // through which they reach the master
 	ttl      time.Duration
 
@@ -78,6 +78,11 @@ type site struct {
 
 	// isolate begins or ends a partition, with the master and the holder on one side.
 	isolate func(bool)
+	// split cuts these nodes of a cluster off from the others, but only on the bus. Without nodes, it ends that.
+	split func(away ...*redisserver.Server)
+
+	// rivalAt starts another rival, which is given the new master's address and so loses no time on the old one.
+	rivalAt func(*redisserver.Server) *redislock.LockManager
 }
 
 type topology func(*testing.T, setup) *site
@@ -112,12 +117,11 @@ func quorum(t *testing.T, c setup) *site {
 // sentinel has two replicas and three Sentinels, which all know the master by the address of a proxy.
 func sentinel(t *testing.T, c setup) *site {
 	servers := startSentinels(t, 3, c.settings(t, readChecklist(t).Sentinel))
-	s := &site{ttl: c.lease(), master: servers.Master, sentinels: servers.Sentinels.Sentinels}
+	s := &site{ttl: c.lease(), master: servers.Master, replicas: servers.Replicas, sentinels: servers.Sentinels.Sentinels}
 	s.servers = append([]*redisserver.Server{s.master}, servers.Replicas...)
 	s.front = redistest.StartProxy(t, s.master.Addr)
 	host, port := hostAndPort(t, s.front.Addr)
 	for _, replica := range servers.Replicas {
-		s.replicas = append(s.replicas, servers.Node(replica))
 		do(t, replica, "replicaof", host, port)
 	}
 	s.awaitReplicas(t, port)
@@ -131,6 +135,9 @@ func sentinel(t *testing.T, c setup) *site {
 	s.rival = newManager(t, servers.Client(func(o *redis.FailoverOptions) {
 		o.DialTimeout, o.ReadTimeout, o.MaxRetries = 5*time.Second, time.Second, -1
 	}), c.options...)
+	s.rivalAt = func(heir *redisserver.Server) *redislock.LockManager {
+		return newManager(t, clientOf(t, heir.Addr), c.options...)
+	}
 	return s
 }
 
@@ -138,8 +145,7 @@ func sentinel(t *testing.T, c setup) *site {
 // the master also one as its port for clients and replicas.
 func cluster(t *testing.T, c setup) *site {
 	servers := startCluster(t, 3, 2, c.settings(t, readChecklist(t).Cluster))
-	s := &site{ttl: c.lease(), servers: servers.Servers, master: servers.Servers[0]}
-	s.replicas = []*redis.Client{servers.Node(s.servers[3]), servers.Node(s.servers[4])}
+	s := &site{ttl: c.lease(), servers: servers.Servers, master: servers.Servers[0], replicas: servers.Servers[3:5]}
 	connect := staleCluster(t, servers, s.master, s.addWay(t, s.master))
 	var bus []*redistest.Proxy
 	var announced []string
@@ -165,26 +171,44 @@ func cluster(t *testing.T, c setup) *site {
 	}
 	s.awaitReplicas(t, port)
 
-	// A message on the bus names its sender at this offset.
-	const sender = 40
-	id := []byte(do(t, s.master, "cluster", "myid").(string))
-	fromMaster := func(message []byte) bool { return len(message) > sender && bytes.HasPrefix(message[sender:], id) }
+	s.split = splitter(t, s.servers, bus)
 	s.isolate = func(on bool) {
 		silence(s.front, on)
 		silence(bus[0], on)
-		for _, proxy := range bus[1:] {
-			if on {
-				proxy.Swallows.Store(&fromMaster)
-			} else {
-				proxy.Swallows.Store(nil)
-			}
+		if on {
+			s.split(s.master)
+		} else {
+			s.split()
 		}
 	}
-	s.holder = newManager(t, connect, c.options...)
-	s.rival = newManager(t, servers.Client(func(o *redis.ClusterOptions) {
-		o.Addrs, o.DialTimeout, o.DialerRetries = o.Addrs[1:], time.Second, 1
-	}), c.options...)
+	rival := func(seeds ...string) *redislock.LockManager {
+		return newManager(t, servers.Client(func(o *redis.ClusterOptions) {
+			o.Addrs, o.DialTimeout, o.DialerRetries = seeds, time.Second, 1
+		}), c.options...)
+	}
+	s.holder, s.rival = newManager(t, connect, c.options...), rival(servers.Addrs()[1:]...)
+	s.rivalAt = func(heir *redisserver.Server) *redislock.LockManager { return rival(heir.Addr) }
 	return s
+}
+
+// splitter returns site.split for nodes with these proxies on the bus.
+func splitter(t *testing.T, nodes []*redisserver.Server, bus []*redistest.Proxy) func(...*redisserver.Server) {
+	const sender = 40 // the offset at which a message names it
+	ids := map[*redisserver.Server][]byte{}
+	for _, node := range nodes {
+		ids[node] = []byte(do(t, node, "cluster", "myid").(string))
+	}
+	return func(away ...*redisserver.Server) {
+		for i, to := range nodes {
+			crosses := func(message []byte) bool {
+				fromAway := len(message) > sender && slices.ContainsFunc(away, func(node *redisserver.Server) bool {
+					return bytes.HasPrefix(message[sender:], ids[node])
+				})
+				return fromAway != slices.Contains(away, to)
+			}
+			bus[i].Swallows.Store(&crosses)
+		}
+	}
 }
 
 // staleCluster returns a client that keeps the present list of slots, and reaches one master through a proxy.
@@ -220,7 +244,8 @@ func (s *site) cutOffHolder() {
 
 // stallReplicas lets one more acknowledgement through to the master, and then blocks the replicas' connections. So the
 // master does not learn that they hang up, as on a network that drops packets. A silent proxy alone would tell it.
-func (s *site) stallReplicas(t *testing.T) {
+// It calls step while it waits.
+func (s *site) stallReplicas(t *testing.T, step func()) {
 	var acks atomic.Int64
 	stall := func(piece []byte) bool {
 		if !bytes.Contains(piece, []byte("REPLCONF")) || acks.Add(1) == 1 {
@@ -231,7 +256,10 @@ func (s *site) stallReplicas(t *testing.T) {
 	}
 	s.front.Swallows.Store(&stall)
 	defer s.front.Swallows.Store(nil)
-	await(t, "each replica's connection is blocked", func() bool { return int(acks.Load()) > len(s.replicas) })
+	await(t, "each replica's connection is blocked", func() bool {
+		step()
+		return int(acks.Load()) > len(s.replicas)
+	})
 }
 
 func silence(p *redistest.Proxy, on bool) {
@@ -244,20 +272,25 @@ func silence(p *redistest.Proxy, on bool) {
 // awaitReplicas waits until the replicas follow the master at that port, and confirm what it sends.
 func (s *site) awaitReplicas(t *testing.T, port string) {
 	for _, replica := range s.replicas {
+		client := clientOf(t, replica.Addr)
 		await(t, "the replica follows the proxy", func() bool {
-			info := replication(replica)
+			info := replication(client)
 			return info["master_port"] == port && info["master_link_status"] == "up"
 		})
 	}
 }
 
-// awaitPromotion waits until one replica follows the other.
-func (s *site) awaitPromotion(t *testing.T) {
+// awaitPromotion waits until one replica follows the other, and returns the new master.
+func (s *site) awaitPromotion(t *testing.T) *redisserver.Server {
+	clients := []*redis.Client{clientOf(t, s.replicas[0].Addr), clientOf(t, s.replicas[1].Addr)}
+	var heir int
 	await(t, "a replica is promoted", func() bool {
-		return slices.ContainsFunc(s.replicas, func(replica *redis.Client) bool {
+		heir = slices.IndexFunc(clients, func(replica *redis.Client) bool {
 			return strings.Contains(replication(replica)["slave0"], "state=online")
 		})
+		return heir >= 0
 	})
+	return s.replicas[heir]
 }
 
 // untilDemoted calls step until the old master follows the new one.

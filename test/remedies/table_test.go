@@ -48,6 +48,8 @@ func table() []row {
 	vanishing := rollingRestart{ttl: 45 * time.Second, lock: renewing, vanish: true}
 	vanishingUnrenewed := rollingRestart{ttl: time.Hour, vanish: true}
 	restSuffices := says("failover.md", "the rest of the checklist still covers a crash, a failover and a partition")
+	waitToForce := says("failover.md", "wait `min-replicas-max-lag` and 3 s more before you force")
+	brief := withTTL(ttl)
 	const wait = 3 * time.Second
 
 	return []row{
@@ -62,6 +64,8 @@ func table() []row {
 		compare("cluster, partition", checklistFor("Cluster"), partition, cluster, noGuard, replicated),
 		compare("cluster, freeze", checklistFor("Cluster"), freeze, cluster, defaults, replicated),
 		compare("cluster, waking cut off", checklistFor("Cluster"), wakesCutOff, cluster, noWait, replicated),
+		compare("cluster, waking with a replica", checklistFor("Cluster"),
+			wakesWithAReplica(false), cluster, brief.without("cluster-allow-replica-migration"), brief),
 		compare("quorum, crash in a partition", checklistFor("a quorum"), crash, quorum, defaults, alone),
 		{"Sentinel, TTL", checklistFor("Sentinel"), masterDies.on(sentinel, withTTL(short)), inTime(masterDies.on(sentinel, replicated))},
 		{"cluster, TTL", checklistFor("Cluster"), masterDies.on(cluster, withTTL(short)), inTime(masterDies.on(cluster, replicated))},
@@ -100,6 +104,10 @@ func table() []row {
 		{"outage", says("failover.md", "a TTL of at least twice the outage"), failoverBeforeARenewal(outage * 5 / 4), inTime(failoverBeforeARenewal(2 * outage))},
 		{"slot moves back", says("failover.md", "wait `maxTTL` before you move the slot back"), slotMovesBack(0), slotMovesBack(ttl)},
 		{"two cluster failovers", says("failover.md", "four times `cluster-node-timeout`"), failoversToOneNode(0), failoversToOneNode(4 * downAfter)},
+		{"fresh replica", says("failover.md", "give the new master no fresh replica"),
+			wakesWithAReplica(true).on(cluster, brief), wakesWithAReplica(false).on(cluster, brief)},
+		{"forced failover, Sentinel", waitToForce, forcedAfter(0).on(sentinel, brief), forcedAfter(maxLag+3*time.Second).on(sentinel, brief)},
+		{"forced failover, cluster", waitToForce, forcedAfter(0).on(cluster, brief), forcedAfter(maxLag+3*time.Second).on(cluster, brief)},
 		{"quorum restart, delay", says("quorum.md", "Delay a node's start by the longest TTL"), crash.on(quorum, defaults), crashFor(ttl).on(quorum, defaults)},
 		{"rolling restart", says("quorum.md", "| default | 3 s"), closing.waiting(0), inTime(closing.waiting(wait))},
 		{"rolling restart, guard", says("quorum.md", "the default + `maxTTL` + 2 s"),
