@@ -238,8 +238,9 @@ func WithLossMargin(d time.Duration) LockOption {
 // Until d has passed, every caller finds the key taken, even in this process; waiters are served shortly afterwards. The
 // key does not stay taken if the acquisition fails, or if d has already passed at the release.
 //
-// The key is freed 100 ms late if the manager has ended. The same goes for a hold with over a minute left at its release
-// while the manager has 10,000 others: the manager forgets such holds, so that its memory does not grow with them.
+// If the manager has ended, the key expires 100 ms late, and one newcomer may then get ahead of the waiters. The same goes
+// for a hold with over a minute left at its release, if the manager already has 10,000 others. It forgets such holds, so
+// that its memory does not grow with them.
 //
 // Read locks, permits, [LockManager.LockAll] and a quorum refuse this option. It cannot be combined with [WithLinger] or
 // [WithReentry]. Default: a key is handed over as soon as its lock is released.
@@ -318,7 +319,7 @@ func WithValue(value string) LockOption {
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
 // queue and fails with [ErrNotAcquired], not with [context.DeadlineExceeded]. It may take up to 100 ms longer to find out
 // who holds the key: see [HeldError]. A turn that has already come may still be confirmed within those 100 ms, as with
-// [WithReplicas], and the call then succeeds. A call for more than 1,000 keys needs that time to release them, and fails.
+// [WithReplicas], and the call then succeeds. That does not apply to more than 1,000 keys, whose release may need that time.
 //
 // d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as
 // [LockManager.TryLock] does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call,

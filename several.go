@@ -27,6 +27,7 @@ import (
 // it, as a replica does, it fails up to 5 s later than Lock would.
 //
 // After ctx ends, Wait blocks for up to 100 ms more, until Redis confirms the release of the keys acquired so far.
+// Keys whose requests were still in flight are released in the background.
 func (m *LockManager) LockAll(ctx context.Context, keys []string, ttl time.Duration, opts ...LockOption) *Lock {
 	return m.startAll(ctx, lock.CallLockAll, keys, ttl, opts)
 }

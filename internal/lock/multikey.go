@@ -50,13 +50,21 @@ type cancelReason struct{ error }
 func (mk *multiKey) end(reason error) { mk.cancel(cancelReason{reason}) }
 
 // whyMissing returns the details for the error of a call that gives up while it lacks the key of part p: the latest failure
-// in Redis, and the part's refusal. Either may be nil. An unconfirmed try is that failure unless something has superseded
-// it: the lag may be over, and another caller at work.
+// in Redis, and the part's refusal. Either may be nil.
+//
+// An unconfirmed try takes the place of both, unless there is newer knowledge: the lag may be over, and another caller at
+// work. A refusal alone does not show that, as it may name a holder that had left before the try.
 func (mk *multiKey) whyMissing(p *Lock) (last, refusal error) {
-	if p.Failure() == nil && p.Refusal() == nil {
+	if mk.unconfirmed != nil && p.Failure() == nil && !p.hasFoundKeyTaken() {
 		return mk.unconfirmed, nil
 	}
 	return p.Failure(), p.Refusal()
+}
+
+// hasFoundKeyTaken reports whether the key is known to have had another holder since the lock was requested.
+func (l *Lock) hasFoundKeyTaken() bool {
+	ln := l.Line
+	return ln != nil && (ln.Holder != nil || !ln.Contended.Before(l.Began))
 }
 
 // unconfirmedCause returns the error within err that says that too few replicas have confirmed a key, or nil.

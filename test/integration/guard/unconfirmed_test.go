@@ -79,6 +79,33 @@ func TestDeadlineOfSeveralKeysNamesLaggingReplicas(t *testing.T) {
 	})
 }
 
+func TestLagIsNotBlamedOnAFormerHolder(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		m, former := s.managerInLag(time.Hour), harness.Acquire(t, s.Manager, "a", maxTTL)
+		_, err := m.TryLock(ctx, "a", maxTTL)
+		require.ErrorAs(t, err, new(*redislock.HeldError))
+		require.NoError(t, former.Unlock())
+
+		err = m.DoAll(ctx, []string{"a", "b"}, maxTTL, nothing, redislock.WithWaitTimeout(800*time.Millisecond))
+		require.True(t, isUnconfirmed(err), err)
+		require.NotErrorAs(t, err, new(*redislock.HeldError))
+	})
+}
+
+func TestCloseIsNotBlamedOnAnEarlierLag(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		m := s.managerInLag(700 * time.Millisecond)
+		l := m.LockAll(ctx, []string{"a", "b"}, maxTTL)
+		time.Sleep(100 * time.Millisecond)
+		harness.Acquire(t, s.Manager, "a", maxTTL)
+		time.Sleep(time.Second)
+		require.NoError(t, m.Close())
+		err := l.Wait().Err
+		require.ErrorIs(t, err, redislock.ErrClosed)
+		require.False(t, isUnconfirmed(err), err)
+	})
+}
+
 func TestBusyKeyIsNotBlamedOnAnEarlierLag(t *testing.T) {
 	for name, occupy := range map[string]func(*testing.T, *site){
 		"a later key": func(t *testing.T, s *site) { harness.Acquire(t, s.Manager, "b", maxTTL) },
