@@ -66,9 +66,9 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("gocronlock: %w: %w", redislock.ErrInvalidArgument, fmt.Errorf(format, args...))
 }
 
-// Lock is called by gocron. It fails with [redislock.ErrNotAcquired] if the job is running in another instance, or ran
-// there a moment ago. After this or any other error, gocron skips the run and calls the [gocron.AfterLockError]
-// listener. The error has a [redislock.HeldError] in that case, unless an earlier run has kept the job for over a minute.
+// Lock is called by gocron. After any error, gocron skips the run and calls the [gocron.AfterLockError] listener. If the
+// job is running in another instance, or ran there a moment ago, the error matches [redislock.ErrNotAcquired]. That has
+// other causes too, so look for a [redislock.HeldError]. It is left out if an earlier run has kept the job for over a minute.
 // If the job's key seems to hold the program's own data, an error without a HeldError says so, at most once a minute.
 //
 // Lock never waits for the other instance, and waits at most half of minHold for Redis. It waits out a pause of
