@@ -42,7 +42,7 @@ func (x *examination) compareWithChecklist() {
 		x.countReplicas(s)
 		if failsOver && s.isStalled(x.server.replicas.n) {
 			x.add(s.master.addr, "failover", warning, "if it has replaced another master, give it no fresh replica while "+
-				"that one is away with a replica of its own: both could then grant the same lock")
+				"that one is away with a replica of its own: both could then grant the same lock. If it will not return, stop it for good first")
 		}
 		if !failsOver && len(s.replicas) == 0 {
 			continue

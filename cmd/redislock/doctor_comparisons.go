@@ -200,10 +200,10 @@ func (m member) compareCandidates() comparison {
 		}
 		obstacles = append(obstacles, replica.addr+" "+obstacle)
 	}
-	if m.view.unlisted > 0 {
-		return comparison{}
-	}
 	slices.Sort(obstacles)
+	if m.view.unlisted > 0 {
+		return deviates("it can promote no replica that it lists, and the others are not checked. %s", strings.Join(obstacles, ". "))
+	}
 	return deviates("it can promote no replica, which is normal only just after a start or a failover. %s", strings.Join(obstacles, ". "))
 }
 

@@ -210,7 +210,7 @@ func TestDoctorPassesOnlyASentinelThatCanPromoteAReplica(t *testing.T) {
 			warnsOnly(t, x, "s0: it can promote no replica, .* r0:1 "+row.want+".* r1 has replica-priority 0")
 
 			v.unlisted = 1
-			warnsOnly(t, x, "")
+			warnsOnly(t, x, "s0: .* the others are not checked. r0:1 "+row.want)
 			require.NotRegexp(t, "s0: .* and a replica", judged(x, good))
 		})
 	}
