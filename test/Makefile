@@ -45,11 +45,11 @@ TEST = $(FAST) RAPID_SEED=$(RAPID_SEED) $(GOTEST) -race -tags=invariants -vet=of
 # $(call each,a b) runs the tests below these folders, a few at a time, and goes on after a failure.
 each = $(MAKE) --no-print-directory --keep-going --jobs=3 $(1:%=%/...)
 
-LONG = heavy latest between cross-vet clients servers instances simulate flat deadlocks remedies chaos chaos-guard mutants model \
-	bench-test bench-quick
+LONG = heavy latest between cross-vet clients servers instances simulate flat deadlocks remedies partitions chaos chaos-guard mutants \
+	model bench-test bench-quick
 
 .PHONY: test slow plain library troubles modules newest lint format luacheck cross tidy pin release check-long $(LONG) adapters fuzz bench \
-	bench-topologies microbench cover help redis cc databases chromium git tools
+	bench-topologies microbench cover help redis cc databases chromium git nft tools
 
 ## Parts of make check, besides make test
 
@@ -138,6 +138,10 @@ deadlocks: redis ## deadlock detection in random graphs
 # The rows mostly wait for leases and failovers.
 remedies: redis cc ## the manual's advice: each fault without and with its remedy
 	@$(TEST) -parallel=16 ./remedies -stage
+
+# With Sentinel, the manual asks for a recent go-redis. -v shows the faults, or why the run is skipped.
+partitions: redis cc nft ## the checklist under random partitions and crashes; SEED=42
+	@PATH="$$PATH:/usr/sbin" compat/clients/with.sh $(NEWEST) env $(TEST) -v ./partitions -stage $(SEED:%=-seed %)
 
 servers: cc ## other servers; ON="redis8 valkey9", QUICK=1
 	$(FAST) compat/servers/run.sh $(if $(QUICK),-quick) $(ON)
@@ -245,6 +249,10 @@ chromium: # for the page
 
 git:
 	@$(call need,git,git,Git)
+
+nft: # for test/partitions, which skips on other systems than Linux
+	@[ "$$(uname)" != Linux ] || { PATH="$$PATH:/usr/sbin"; $(call need,nft,nftables,nftables); }
+	@[ "$$(uname)" != Linux ] || { PATH="$$PATH:/usr/sbin"; $(call need,ip,iproute2,iproute2); }
 
 tools: redis cc
 	@$(call need,spin,spin,Spin (spinroot.com))

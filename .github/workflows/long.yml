@@ -30,9 +30,14 @@ jobs:
           - chaos chaos-guard
           - model
           - bench-test bench-quick
+        include:
+          - targets: partitions
+            options: --cap-add=SYS_ADMIN --cap-add=NET_ADMIN # for a network namespace, without which it skips
     runs-on: ubuntu-latest
     timeout-minutes: 240
-    container: golang:1.26-bookworm
+    container:
+      image: golang:1.26-bookworm
+      options: ${{ matrix.options }}
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
