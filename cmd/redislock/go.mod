@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270102205347-47ddce314408
+	github.com/redislock/redislock v0.0.0-20270103031407-96cfab419ae7
 	github.com/redislock/redislock/ui v0.0.0-20270102210340-11c9109f75f5
 )
 
