@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270103031407-96cfab419ae7
-	github.com/redislock/redislock/ui v0.0.0-20270102210340-11c9109f75f5
+	github.com/redislock/redislock/ui v0.0.0-20270103031807-b59e0f93c0de
 )
 
 require (
