@@ -202,6 +202,9 @@ func (m member) compareCandidates() comparison {
 	}
 	slices.Sort(obstacles)
 	if m.view.unlisted > 0 {
+		if !slices.ContainsFunc(m.view.replicas, func(i instance) bool { return i.addr != "" && !i.barred }) {
+			return comparison{} // none of those that it lists is meant to be promoted
+		}
 		return deviates("it can promote no replica that it lists, and the others are not checked. %s", strings.Join(obstacles, ". "))
 	}
 	return deviates("it can promote no replica, which is normal only just after a start or a failover. %s", strings.Join(obstacles, ". "))

@@ -210,7 +210,11 @@ func TestDoctorPassesOnlyASentinelThatCanPromoteAReplica(t *testing.T) {
 			warnsOnly(t, x, "s0: it can promote no replica, .* r0:1 "+row.want+".* r1 has replica-priority 0")
 
 			v.unlisted = 1
-			warnsOnly(t, x, "s0: .* the others are not checked. r0:1 "+row.want)
+			if v.replicas[0].barred {
+				warnsOnly(t, x, "")
+			} else {
+				warnsOnly(t, x, "s0: .* the others are not checked. r0:1 "+row.want)
+			}
 			require.NotRegexp(t, "s0: .* and a replica", judged(x, good))
 		})
 	}
