@@ -106,14 +106,19 @@ func TestEveryScriptIsDescribed(t *testing.T) {
 	}
 }
 
-// The README may repeat figures, but only those of the last benchmark.
+// The README may repeat figures, but only those of the last benchmark. Each of its columns is a row of the manual.
 func TestFiguresOfTheReadmeAreCurrent(t *testing.T) {
-	rows := find(regexp.MustCompile(`(?m)(\|(?: [\d,.]+ \|){2,})$`), read(t, "README.md").text)
+	twoFigures := regexp.MustCompile(`(?m)^\| [^|]+ \| ([\d,.]+†?) \| ([\d,.]+†?) \|$`)
+	rows := twoFigures.FindAllStringSubmatch(read(t, "README.md").text, -1)
 	require.NotEmpty(t, rows)
 	summary := read(t, "docs/performance.md").text
-	for _, row := range rows {
-		if !strings.Contains(summary, row) {
-			t.Errorf("README.md has the figures %s, and docs/performance.md does not", row)
+	for column := 1; column <= twoFigures.NumSubexp(); column++ {
+		figures := "|"
+		for _, row := range rows {
+			figures += " " + row[column] + " |"
+		}
+		if !strings.Contains(summary, figures+"\n") {
+			t.Errorf("README.md has the figures %s, and docs/performance.md does not", figures)
 		}
 	}
 }
