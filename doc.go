@@ -59,8 +59,8 @@
 // one, [tokens can fail], so fencing alone is not enough.
 //
 // Redis replicates asynchronously, so a failover may lose a lock that is held. A restart, FLUSHALL and eviction also lose
-// locks, and a master that was replaced may still grant them. The [checklist] has the settings and options that keep a lock
-// to one holder through one fault at a time (such as [WithRestartGuard]), and links to their exceptions.
+// locks, and a master that was replaced may still grant them. The [checklist] has the settings and options, such as
+// [WithRestartGuard], that keep a lock to one holder through one fault at a time, and links to their exceptions.
 //
 // When a lease ends without a release, one newcomer may slip in ahead of the queue.
 //
