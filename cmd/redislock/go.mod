@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270103044158-8122ec7fbb9f
-	github.com/redislock/redislock/ui v0.0.0-20270103031807-b59e0f93c0de
+	github.com/redislock/redislock/ui v0.0.0-20270103053554-e2088a5c4120
 )
 
 require (
