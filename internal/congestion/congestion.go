@@ -14,7 +14,7 @@ const (
 	SlowReply = 50 * time.Millisecond
 
 	// LookupTimeout is how long a failing call waits for the name of its key's holder. It is the extra time that
-	// WithWaitTimeout promises not to exceed, as is rollbackTimeout in package lock. So they must be equal.
+	// WithWaitTimeout promises not to exceed, so it also bounds the release of several keys.
 	LookupTimeout = 100 * time.Millisecond
 
 	// heavyLag is the lag above which a holder may hear of a waiter one recheck later, and a moving queue is never watched.

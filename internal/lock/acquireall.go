@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redislock/redislock/internal/congestion"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/ownvalue"
 )
@@ -21,9 +22,8 @@ const (
 	firstChunkAfterWait = 64
 
 	// rollbackTimeout is how long a failed multi-key call waits for the release of its keys. WithWaitTimeout promises
-	// one limit for what follows the wait, which is this for several keys and congestion.LookupTimeout for one. So they
-	// must be equal.
-	rollbackTimeout = 100 * time.Millisecond
+	// one limit for what follows the wait, whether that is this release or the lookup of a single key's holder.
+	rollbackTimeout = congestion.LookupTimeout
 )
 
 // acquireAll acquires all keys or none, and sets the result of Wait. It runs in a goroutine that Close waits for.
