@@ -67,7 +67,7 @@ func (b *bench) endure(ctx context.Context, l load, peers []peer, span time.Dura
 		return nil, err
 	}
 	requests := l.plan(seed+1, len(peers), span)
-	spent, err := b.costOf(ctx, l, peers, requests)
+	spent, err := b.spentOn(ctx, l, peers, requests)
 	if err != nil {
 		return nil, err
 	}
@@ -80,8 +80,8 @@ func (b *bench) endure(ctx context.Context, l load, peers []peer, span time.Dura
 	return f, nil
 }
 
-// costOf plays the requests, and returns what was spent on them.
-func (b *bench) costOf(ctx context.Context, l load, peers []peer, requests []request) (cost, error) {
+// spentOn plays the requests, and returns what was spent on them.
+func (b *bench) spentOn(ctx context.Context, l load, peers []peer, requests []request) (cost, error) {
 	runtime.GC()
 	before, err := b.site.spent()
 	if err != nil {

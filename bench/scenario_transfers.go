@@ -45,7 +45,7 @@ func transfers(rate int, quick bool) scenario {
 		},
 		measure: func(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {
 			requests := l.plan(uint64(b.round), len(peers), c.settle+c.watch)
-			spent, err := b.costOf(ctx, l, peers, requests)
+			spent, err := b.spentOn(ctx, l, peers, requests)
 			if err != nil {
 				return nil, err
 			}
