@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270103072137-36449f0c6a88
-	github.com/redislock/redislock/ui v0.0.0-20270103053554-e2088a5c4120
+	github.com/redislock/redislock/ui v0.0.0-20270103072138-ec24216b0493
 )
 
 require (
