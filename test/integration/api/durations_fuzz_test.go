@@ -164,7 +164,7 @@ func checkRenewal(t *testing.T, b *counted, ttl, maxHold time.Duration) {
 		}
 		if l.Err() != nil {
 			require.ErrorIs(t, l.Err(), redislock.ErrLost)
-			require.GreaterOrEqual(t, held, valid-lossMargin, "lost before its time")
+			require.GreaterOrEqual(t, held, valid-harness.LossMargin, "lost before its time")
 			break
 		}
 		// Never later than the key's end, nor than the longest hold.
@@ -183,6 +183,3 @@ func checkRenewal(t *testing.T, b *counted, ttl, maxHold time.Duration) {
 	synctest.Wait()
 	require.False(t, b.Server.Exists("key"))
 }
-
-// lossMargin is how long before ValidUntil a loss may be signalled.
-const lossMargin = 5 * time.Millisecond

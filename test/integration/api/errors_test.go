@@ -165,7 +165,7 @@ func TestLossesOfManyLocksAreSignalledInTime(t *testing.T) {
 			synctest.Wait()
 			now := time.Now()
 			for _, l := range kept {
-				if lost := harness.IsClosed(l.Done()); lost != !now.Before(l.ValidUntil().Add(-5*time.Millisecond)) {
+				if lost := harness.IsClosed(l.Done()); lost != !now.Before(l.ValidUntil().Add(-harness.LossMargin)) {
 					t.Fatalf("lost: %v, %v before the end of the lease", lost, l.ValidUntil().Sub(now))
 				}
 			}

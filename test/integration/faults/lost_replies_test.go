@@ -247,7 +247,8 @@ func TestGrantMessageThatComesTooLate(t *testing.T) {
 	require.Zero(t, waiter.Token(), "success for a lease that had ended")
 	require.NoError(t, behind.Unlock())
 	require.NoError(t, harness.Soon(t, waiter).Err)
-	if err := waiter.Unlock(); time.Now().Before(waiter.ValidUntil()) {
+	// A busy machine may have used up the short lease by now, which ends for its holder a little before ValidUntil.
+	if err := waiter.Unlock(); time.Until(waiter.ValidUntil()) > harness.LossMargin {
 		require.NoError(t, err)
 	}
 	harness.RequireClean(t, direct)

@@ -15,6 +15,9 @@ import (
 	"github.com/redislock/redislock/internal/ownvalue"
 )
 
+// LossMargin is how long before ValidUntil a loss may be signalled (G7).
+const LossMargin = 5 * time.Millisecond
+
 // ManagerID returns what others see of who holds a lock, or waits for it.
 func ManagerID(l *redislock.Lock) string { return ownvalue.ID(l.Value()) }
 
