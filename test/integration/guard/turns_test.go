@@ -58,8 +58,7 @@ type distance struct {
 // managerAt returns the manager of another process, which has only the given options.
 func (s *site) managerAt(d distance, opts []redislock.Option) *redislock.LockManager {
 	s.Own = append([]redislock.Option{redislock.WithLogger(s.log.Logger())}, opts...)
-	b := s.Another(s.t)
-	b.Delay.Store(int64(d.master))
+	b := s.AnotherAt(s.t, d.master)
 	b.AddHook(harness.ImitateWait(func() int64 {
 		time.Sleep(d.replica)
 		if d.unconfirmed {

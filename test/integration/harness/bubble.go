@@ -174,8 +174,13 @@ func (b *Bubble) End(t *testing.T) {
 }
 
 // Another is another process in the same bubble, with the same options.
-func (b *Bubble) Another(t *testing.T) *Bubble {
+func (b *Bubble) Another(t *testing.T) *Bubble { return b.AnotherAt(t, 0) }
+
+// AnotherAt is Another with a Delay from the start. A manager with the restart guard sends its first request at once: if
+// that overtook the Delay, the manager would take the server for a near one.
+func (b *Bubble) AnotherAt(t *testing.T, delay time.Duration) *Bubble {
 	other := &Bubble{Server: b.Server, Own: b.Own}
+	other.Delay.Store(int64(delay))
 	other.Begin(t)
 	b.Others = append(b.Others, other)
 	return other
