@@ -44,8 +44,7 @@ func TestNoticeOfABreakNamesTheKey(t *testing.T) {
 func TestKeyIsFreeWhenBreakReturns(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		l := harness.Acquire(t, b.Manager, "key", time.Hour)
-		other := b.Another(t)
-		other.Delay.Store(int64(time.Millisecond))
+		other := b.AnotherAt(t, time.Millisecond)
 		require.NoError(t, other.Manager.Break(ctx, "key", harness.ManagerID(l)))
 		require.False(t, b.Server.Exists("key"))
 	})

@@ -78,8 +78,7 @@ func TestContendedIgnoresTheNewHoldersOwnWait(t *testing.T) {
 func TestContendedIgnoresAWaitersOwnNotice(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		other := b.Another(t)
-		other.Delay.Store(int64(50 * time.Millisecond))
+		other := b.AnotherAt(t, 50*time.Millisecond)
 		for i := range 40 {
 			key := fmt.Sprint("key", i)
 			l := harness.Acquire(t, b.Manager, key, time.Hour)

@@ -22,8 +22,7 @@ func TestLeaderComesWithValueAndTerm(t *testing.T) {
 	for _, delay := range []time.Duration{5 * time.Millisecond, 200 * time.Millisecond} {
 		t.Run(delay.String(), func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-				far := b.Another(t)
-				far.Delay.Store(int64(delay))
+				far := b.AnotherAt(t, delay)
 				terms, result := harness.Lead(ctx, far.Manager, time.Minute, redislock.WithProclaim("host:1"))
 				term := <-terms
 				defer func() { term.Result <- nil; <-result }()

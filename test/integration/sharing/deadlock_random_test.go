@@ -150,8 +150,7 @@ func TestDeadlocksInRandomGraphs(t *testing.T) {
 				b.Delay.Store(way)
 				managers := []*redislock.LockManager{b.Manager}
 				for range r.IntN(9) {
-					other := b.Another(t)
-					other.Delay.Store(way)
+					other := b.AnotherAt(t, time.Duration(way))
 					defer other.Delay.Store(0) // a client holds a mutex while it greets a server, as in the end
 					managers = append(managers, other.Manager)
 				}

@@ -224,10 +224,9 @@ func TestNonSimultaneousWaitsAreNotADeadlock(t *testing.T) {
 		renewed := redislock.WithAutoRenew(redislock.UntilUnlock)
 		var managers [3]*redislock.LockManager
 		var sessions [3]context.Context
-		way := int64(50 * time.Millisecond)
+		way := 50 * time.Millisecond
 		for i := range managers {
-			other := b.Another(t)
-			other.Delay.Store(way)
+			other := b.AnotherAt(t, way)
 			defer other.Delay.Store(0)
 			managers[i] = other.Manager
 		}
