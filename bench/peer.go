@@ -136,14 +136,14 @@ func (s settings) String() string {
 
 // contenders are all that take part on a single server, ours first.
 func contenders() []contender {
-	return append([]contender{
+	return []contender{
 		redislockPeer, redsyncPeer, bsmPeer, rueidislockPeer,
 		onAutoPipeline(redsyncPeer, variant), onAutoPipeline(bsmPeer, variant),
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), redsyncUntuned,
 		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, replicasPeer, waitPeer, impatientPeer,
 		sheddingPeer,
-	}, tryingPeers...)
+	}
 }
 
 // onAutoPipeline returns the contender as it is when its commands go through

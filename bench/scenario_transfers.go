@@ -1,9 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -69,52 +67,4 @@ var sheddingPeer = contender{
 	best:    always(settings{}),
 	why:     fmt.Sprintf("`LockAll` has a `WithWaitTimeout` of %v. A transfer that times out is given up, and not tried again.", shortWait),
 	inRedis: same,
-}
-
-// tryingPeers call TryLockAll in a loop. The best pause depends on the machine, so each run tries a few.
-var tryingPeers = []contender{trying(5 * time.Millisecond), trying(15 * time.Millisecond), trying(50 * time.Millisecond)}
-
-func trying(pause time.Duration) contender {
-	return contender{
-		name: fmt.Sprint("redislock, TryLockAll every ", pause), role: variant, polling: true, only: ofTransfers,
-		open: func(addrs []string, ttl time.Duration, s settings) (peer, error) {
-			p, err := redislockPeer.open(addrs, ttl, s)
-			if err != nil {
-				return nil, err
-			}
-			return tryingProcess{p.(*redislockProcess), s}, nil
-		},
-		best:    always(settings{poll: pause}),
-		why:     "The summary shows the loop that gave up the fewest transfers at the high rate, or among equals that with the shortest pause.",
-		inRedis: same,
-	}
-}
-
-// bestTrying returns the name of the one of tryingPeers that the summary shows.
-func (s samples) bestTrying() string {
-	var names []string
-	for _, c := range tryingPeers {
-		names = append(names, c.name)
-	}
-	return cmp.Or(s.least(transfersName(slices.Max(transferRates)), "timed-out", names...), names[0])
-}
-
-type tryingProcess struct {
-	*redislockProcess
-	settings settings
-}
-
-func (p tryingProcess) AcquireAll(ctx context.Context, keys []string) (func() error, error) {
-	var lock *redislock.Lock
-	err := p.settings.retry(ctx, func() (ok bool, err error) {
-		lock, err = p.manager.TryLockAll(ctx, keys, p.ttl)
-		if errors.Is(err, redislock.ErrNotAcquired) {
-			return false, nil
-		}
-		return err == nil, err
-	})
-	if err != nil {
-		return nil, err
-	}
-	return lock.Unlock, nil
 }

@@ -189,8 +189,7 @@ func (d *document) headlineCrowd() {
 }
 
 func (d *document) headlineTransfers() {
-	loop := d.samples.bestTrying()
-	libraries := []string{redislockPeer.name, sheddingPeer.name, loop, bsmPeer.name}
+	libraries := []string{redislockPeer.name, sheddingPeer.name, bsmPeer.name}
 	show := func(of func(string) summary) string {
 		return fmt.Sprintf("%s (%s)", median("finished/s", 1)(of), median(waitFigure("hot", 99), 1000)(of))
 	}
@@ -203,10 +202,7 @@ func (d *document) headlineTransfers() {
 	}
 	d.text("Transfers hold 2 of %d accounts for %g ms, or give up after %g s. Served per second (99th percentile wait, ms):",
 		accounts, millis(transferring.work), transferWait.Seconds())
-	d.table([]string{
-		"arrivals/s", "LockAll", fmt.Sprintf("LockAll, giving up after %v", shortWait),
-		strings.TrimPrefix(loop, "redislock, "), bsmPeer.name + "'s ObtainMulti",
-	}, rows)
+	d.table([]string{"arrivals/s", "LockAll", fmt.Sprintf("LockAll, giving up after %v", shortWait), bsmPeer.name + "'s ObtainMulti"}, rows)
 }
 
 // figureRows returns a row for each figure whose scenario was measured.

@@ -48,7 +48,7 @@ func TestMaxWaitEndsTheWaitButNotTheWork(t *testing.T) {
 // While the second account is taken, LockAll would keep the first until the transfer is given up.
 func TestOthersThanLockAllLeaveTheFirstAccountFree(t *testing.T) {
 	site := startTestSite(t, single)
-	for _, c := range []contender{sheddingPeer, tryingPeers[0], bsmPeer} {
+	for _, c := range []contender{sheddingPeer, bsmPeer} {
 		p, err := c.open(site.addrs(), ttl, c.best(use{}))
 		require.NoError(t, err)
 		defer p.Close()
@@ -69,16 +69,6 @@ func TestOthersThanLockAllLeaveTheFirstAccountFree(t *testing.T) {
 	}
 }
 
-func TestSummaryShowsTheBestLoopOfTryLockAll(t *testing.T) {
-	r := new(results)
-	for i, givenUp := range []float64{90, 0, 0} {
-		f := figures{"timed-out": givenUp, "finished/s": 250 - givenUp, waitFigure("hot", 99): 1000 * float64(i)}
-		r.Samples = append(r.Samples, sample{Scenario: "transfers/250", Peer: tryingPeers[i].name, Figures: f})
-	}
-	require.Contains(t, r.summary(), "| TryLockAll every 15ms |")
-	require.Contains(t, r.summary(), "| 250 | – (–) | – (–) | 250 (1) | – (–) |\n")
-}
-
 // At the high rate, some transfers are given up. That does not fail the round.
 func TestEachContenderRunsTheTransfers(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), rounds: 1, log: io.Discard}
@@ -89,5 +79,5 @@ func TestEachContenderRunsTheTransfers(t *testing.T) {
 		require.Positive(t, one.Figures[waitFigure("hot", 99)], one.Peer)
 		require.LessOrEqual(t, one.Figures["finished/s"], one.Figures["arrived/s"], one.Peer)
 	}
-	require.Regexp(t, `\| 250 \|( [\d.]+ \([\d.,]+\) \|){4}\n`, (&results{Samples: samples}).summary())
+	require.Regexp(t, `\| 250 \|( [\d.]+ \([\d.,]+\) \|){3}\n`, (&results{Samples: samples}).summary())
 }
