@@ -204,12 +204,12 @@ func (s samples) peers(scenario string) (names []string) {
 	return names
 }
 
-// ping returns what a PING took in a scenario, in us.
-func (s samples) ping(scenario string) float64 {
+// common returns the median of a figure that does not depend on the peer, over all peers of a scenario.
+func (s samples) common(scenario, figure string) float64 {
 	var values []float64
 	for _, one := range s {
-		if ping, ok := one.Figures["ping-us"]; ok && one.Scenario == scenario {
-			values = append(values, ping)
+		if value, ok := one.Figures[figure]; ok && one.Scenario == scenario {
+			values = append(values, value)
 		}
 	}
 	return summarize(values).median

@@ -195,7 +195,8 @@ func (d *document) headlineTransfers() {
 	}
 	var rows [][]string
 	for _, rate := range transferRates {
-		rows = d.appendRow(rows, fmt.Sprint(rate), transfersName(rate), libraries, show)
+		scenario := transfersName(rate)
+		rows = d.appendRow(rows, short(d.samples.common(scenario, "arrived/s")), scenario, libraries, show)
 	}
 	if rows == nil {
 		return

@@ -152,7 +152,7 @@ func (s samples) compareBy(scenario, who, other, figure, unit string) (v verdict
 // inRoundTrips wants a time of ours to be no longer than that of so many PINGs.
 func (s samples) inRoundTrips(target, scenario, figure string, most float64) verdict {
 	v := verdict{target: fmt.Sprintf("%s: at most %g round trips", target, most), failed: s.state(scenario, redislockPeer.name) == failed}
-	if took, ping := s.of(scenario, redislockPeer.name, figure), s.ping(scenario); took.rounds > 0 && ping > 0 {
+	if took, ping := s.of(scenario, redislockPeer.name, figure), s.common(scenario, "ping-us"); took.rounds > 0 && ping > 0 {
 		v.measured, v.times = true, took.median/ping
 		v.ours, v.against, v.ratio = short(took.median)+" µs", short(ping)+" µs", hundredths(v.times)
 		v.reached = v.times <= most

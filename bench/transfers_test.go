@@ -69,6 +69,12 @@ func TestOthersThanLockAllLeaveTheFirstAccountFree(t *testing.T) {
 	}
 }
 
+func TestSummaryShowsTheTransfersThatArrived(t *testing.T) {
+	f := figures{"arrived/s": 236, "finished/s": 202, waitFigure("hot", 99): 9000}
+	r := &results{Samples: samples{{Scenario: transfersName(250), Peer: redislockPeer.name, Figures: f}}}
+	require.Contains(t, r.summary(), "| 236 | 202 (9) | – (–) | – (–) |\n")
+}
+
 // At the high rate, some transfers are given up. That does not fail the round.
 func TestEachContenderRunsTheTransfers(t *testing.T) {
 	b := &bench{site: startTestSite(t, single), rounds: 1, log: io.Discard}
@@ -79,5 +85,5 @@ func TestEachContenderRunsTheTransfers(t *testing.T) {
 		require.Positive(t, one.Figures[waitFigure("hot", 99)], one.Peer)
 		require.LessOrEqual(t, one.Figures["finished/s"], one.Figures["arrived/s"], one.Peer)
 	}
-	require.Regexp(t, `\| 250 \|( [\d.]+ \([\d.,]+\) \|){3}\n`, (&results{Samples: samples}).summary())
+	require.Regexp(t, `\| [\d.]+ \|( [\d.]+ \([\d.,]+\) \|){3}\n`, (&results{Samples: samples}).summary())
 }
