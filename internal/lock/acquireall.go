@@ -33,22 +33,14 @@ func (l *Lock) acquireAll() {
 	mk := l.multiKey
 	defer mk.cancel(nil)
 
-	n, reason := l.acquireParts()
-	if reason == nil {
+	short := l.acquireParts()
+	if short == nil {
 		return
 	}
-	deadline := time.Now().Add(rollbackTimeout)
+	gaveUp := time.Now()
 	table.Mu.Lock()
-	if over := mk.overtime; over != nil {
-		n, reason, deadline = over.missing, cancelReason{over.reason}.with(mk.whyMissing(over.part)), over.began.Add(rollbackTimeout)
-	} else if mk.ctx.Err() != nil {
-		var last, refusal error
-		if n < len(mk.locks) {
-			last, refusal = mk.whyMissing(mk.locks[n])
-		}
-		reason = mk.cancelCause(last, refusal)
-	}
-	bounded, cancel := context.WithDeadline(context.Background(), deadline)
+	n, reason := mk.explain(short)
+	bounded, cancel := context.WithDeadline(context.Background(), mk.rollbackDeadline(gaveUp))
 	defer cancel()
 	released := table.releaseAll(mk.locks)
 	table.UnlockMuAndSend(bounded, rollbackTimeout)
@@ -62,14 +54,16 @@ func (l *Lock) acquireAll() {
 	}
 }
 
-// acquireParts returns once all keys are held. If it fails, it returns the index of the missing key and the reason. The
-// caller does not hold the mutex.
-func (l *Lock) acquireParts() (missing int, reason error) {
+// acquireParts returns nil once all keys are held. The caller does not hold the mutex.
+func (l *Lock) acquireParts() *shortfall {
 	var loss error
 	had := 0 // how many keys were held after the last wait
-	missing, reason = l.requestAll(maxChunk)
-	if reason == nil || l.Try {
-		return missing, reason
+	missing, reason := l.requestAll(maxChunk)
+	if reason == nil {
+		return nil
+	}
+	if l.Try {
+		return &shortfall{missing: missing, reason: reason}
 	}
 	defer l.limitWaitForParts()()
 	for losses := 0; ; {
@@ -78,24 +72,22 @@ func (l *Lock) acquireParts() (missing int, reason error) {
 			loss = reason
 		}
 		had = missing + 1
-		l.multiKey.unconfirmed = unconfirmedCause(reason)
 		lost, err := l.waitFor(missing)
 		if err != nil {
-			return missing, err
+			return &shortfall{missing: missing, reason: err, tried: reason}
 		}
-		l.multiKey.unconfirmed = nil
 		if lost != nil {
 			losses++
 			loss = lost
 			had = 0 // so that the next round does not count the same lost key again
 		}
 		if losses > maxLosses { // the caller never held the lock, so the error must not match ErrLost
-			return missing, errs.Causes(errs.ErrNotAcquired,
-				fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))
+			return &shortfall{missing: missing, reason: errs.Causes(errs.ErrNotAcquired,
+				fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))}
 		}
 		missing, reason = l.requestAll(firstChunkAfterWait)
 		if reason == nil {
-			return missing, nil
+			return nil
 		}
 	}
 }

@@ -72,5 +72,13 @@ func (l *Lock) getsOvertime() bool {
 	}
 }
 
+// rollbackDeadline returns until when a call that gave up at the given time waits for the release of its keys.
+func (mk *multiKey) rollbackDeadline(gaveUp time.Time) time.Time {
+	if mk.overtime != nil {
+		return mk.overtime.began.Add(rollbackTimeout)
+	}
+	return gaveUp.Add(rollbackTimeout)
+}
+
 // awaitsTurn reports whether a part waits for other callers, and not just for a reply.
 func (l *Lock) awaitsTurn() bool { return l.state == Waiting && !l.Try && !l.IsConfirming() }

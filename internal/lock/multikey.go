@@ -3,11 +3,8 @@ package lock
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"time"
-
-	"github.com/redislock/redislock/internal/errs"
 )
 
 // A multiKey is the extra state of a multi-key Lock: one part for each key. The parts are ordinary locks, but no caller
@@ -38,9 +35,6 @@ type multiKey struct {
 
 	nextExpiryCheck time.Time // no part expires before this time; guarded by the manager's mutex
 	overtime        *overtime // nil unless the call has outlasted its WithWaitTimeout; guarded likewise
-
-	// unconfirmed is set while the call waits for a key whose try too few replicas have confirmed. Only acquireAll uses it.
-	unconfirmed error
 }
 
 // A cancelReason is the cause of a multiKey's context if the library, not the caller, has cancelled it.
@@ -48,58 +42,6 @@ type cancelReason struct{ error }
 
 // end makes acquireAll give up. Only the first reason is kept.
 func (mk *multiKey) end(reason error) { mk.cancel(cancelReason{reason}) }
-
-// whyMissing returns the details for the error of a call that gives up while it lacks the key of part p: the latest failure
-// in Redis, and the part's refusal. Either may be nil.
-//
-// An unconfirmed try takes the place of both, unless there is newer knowledge: the lag may be over, and another caller at
-// work. A refusal alone does not show that, as it may name a holder that had left before the try.
-func (mk *multiKey) whyMissing(p *Lock) (last, refusal error) {
-	if mk.unconfirmed != nil && p.Failure() == nil && !p.hasFoundKeyTaken() {
-		return mk.unconfirmed, nil
-	}
-	return p.Failure(), p.Refusal()
-}
-
-// hasFoundKeyTaken reports whether the key is known to have had another holder since the lock was requested.
-func (l *Lock) hasFoundKeyTaken() bool {
-	ln := l.Line
-	return ln != nil && (ln.Holder != nil || !ln.Contended.Before(l.Began))
-}
-
-// unconfirmedCause returns the error within err that says that too few replicas have confirmed a key, or nil.
-func unconfirmedCause(err error) error {
-	var cause interface {
-		error
-		Unconfirmed() bool
-	}
-	if errors.As(err, &cause) {
-		return cause
-	}
-	return nil
-}
-
-// cancelCause returns why the acquisition was cancelled, joined with last, the latest failure in Redis, if any.
-// As with a single key, it has the HeldError of the awaited part's refusal unless Unlock or Close has ended the wait.
-func (mk *multiKey) cancelCause(last, refusal error) error {
-	own, ok := context.Cause(mk.ctx).(cancelReason)
-	if !ok {
-		return errs.WithDetails(errs.FromContext(mk.ctx, last), refusal)
-	}
-	return own.with(last, refusal)
-}
-
-// with adds the details that cancelCause describes.
-func (r cancelReason) with(last, refusal error) error {
-	reason := r.error
-	if last != nil {
-		reason = errs.Causes(reason, last)
-	}
-	if errors.Is(r.error, errs.ErrNotAcquired) {
-		return errs.WithDetails(reason, refusal)
-	}
-	return reason
-}
 
 // partsSession returns the session in which the keys of a multi-key lock are held, or nil for any other lock.
 func (l *Lock) partsSession() *session {

@@ -43,7 +43,8 @@ type Table struct {
 const (
 	defaultDeadlockTimeout = time.Second
 
-	// maxChunk is how many locks are processed before the mutex is released for other goroutines.
+	// maxChunk is how many locks are processed before the mutex is released for other goroutines. It is also how many
+	// keys LockAll requests at once, so the documentation of LockAll and WithWaitTimeout names this number.
 	maxChunk = 1000
 )
 

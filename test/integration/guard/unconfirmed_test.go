@@ -106,6 +106,21 @@ func TestCloseIsNotBlamedOnAnEarlierLag(t *testing.T) {
 	})
 }
 
+func TestFailureOfRedisIsNotBlamedOnAnEarlierLag(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		const loading = "LOADING Redis is loading the dataset in memory"
+		m := s.managerInLag(time.Hour)
+		l := m.LockAll(ctx, []string{"a", "b"}, maxTTL, redislock.WithWaitTimeout(2*time.Second))
+		time.Sleep(100 * time.Millisecond)
+		s.Server.SetError(loading)
+		defer s.Server.Server().SetPreHook(s.answerInfo)
+		err := l.Wait().Err
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.ErrorContains(t, err, loading)
+		require.False(t, isUnconfirmed(err), err)
+	})
+}
+
 func TestBusyKeyIsNotBlamedOnAnEarlierLag(t *testing.T) {
 	for name, occupy := range map[string]func(*testing.T, *site){
 		"a later key": func(t *testing.T, s *site) { harness.Acquire(t, s.Manager, "b", maxTTL) },

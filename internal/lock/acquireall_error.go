@@ -1,0 +1,82 @@
+package lock
+
+import (
+	"context"
+	"errors"
+
+	"github.com/redislock/redislock/internal/errs"
+)
+
+// This file builds the error of a multi-key call that gives up.
+
+// A shortfall is the key at which a multi-key call has given up.
+type shortfall struct {
+	missing int // the index of the key
+	reason  error
+	tried   error // if the call was waiting for the key: why the request before that wait had failed
+}
+
+// explain returns the index of the key that the call's error names, and its reason.
+func (mk *multiKey) explain(s *shortfall) (missing int, reason error) {
+	if over := mk.overtime; over != nil {
+		return over.missing, cancelReason{over.reason}.with(mk.whyMissing(over.part, s.tried))
+	}
+	if mk.ctx.Err() == nil {
+		return s.missing, s.reason
+	}
+	var last, refusal error
+	if s.missing < len(mk.locks) {
+		last, refusal = mk.whyMissing(mk.locks[s.missing], s.tried)
+	}
+	return s.missing, mk.cancelCause(last, refusal)
+}
+
+// whyMissing returns why part p has not got its key: the latest failure in Redis, and the refusal, which has the
+// HeldError. Either may be nil.
+func (mk *multiKey) whyMissing(p *Lock, tried error) (last, refusal error) {
+	switch unconfirmed := unconfirmedCause(tried); {
+	case p.Failure() != nil, p.hasFoundKeyTaken(): // the wait has learned more than the try before it
+		return p.Failure(), p.Refusal()
+	case unconfirmed != nil: // the try found the key free, so a refusal names a holder that has left
+		return unconfirmed, nil
+	default:
+		return nil, p.Refusal()
+	}
+}
+
+// hasFoundKeyTaken reports whether Redis has called the key taken since the lock was requested.
+func (l *Lease) hasFoundKeyTaken() bool { return l.Line != nil && !l.Line.Contended.Before(l.Began) }
+
+// unconfirmedCause returns the error within err that says that too few replicas have confirmed a key, or nil.
+func unconfirmedCause(err error) error {
+	var cause interface {
+		error
+		Unconfirmed() bool
+	}
+	if errors.As(err, &cause) {
+		return cause
+	}
+	return nil
+}
+
+// cancelCause returns why the acquisition was cancelled, joined with last, the latest failure in Redis, if any.
+// As with a single key, it has the HeldError of the awaited part's refusal unless Unlock or Close has ended the wait.
+func (mk *multiKey) cancelCause(last, refusal error) error {
+	own, ok := context.Cause(mk.ctx).(cancelReason)
+	if !ok {
+		return errs.WithDetails(errs.FromContext(mk.ctx, last), refusal)
+	}
+	return own.with(last, refusal)
+}
+
+// with adds the details that cancelCause describes.
+func (r cancelReason) with(last, refusal error) error {
+	reason := r.error
+	if last != nil {
+		reason = errs.Causes(reason, last)
+	}
+	if errors.Is(r.error, errs.ErrNotAcquired) {
+		return errs.WithDetails(reason, refusal)
+	}
+	return reason
+}
