@@ -57,11 +57,11 @@ func run(args []string, out io.Writer) (err error) {
 	defer stop()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 
-	client, closeRedis, err := connect(os.Getenv("REDIS_URL"), out)
+	// The client ends with the process. In go-redis 9.19, closing it can block while Redis is frozen.
+	client, err := connect(os.Getenv("REDIS_URL"), out)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, closeRedis()) }()
 
 	if *path == "" {
 		dir, err := os.MkdirTemp("", "booking-")
@@ -122,27 +122,25 @@ func serve(ctx context.Context, release func(), listener net.Listener, handler h
 
 // connect returns a client of the Redis at url. Without one it starts a Redis
 // inside this process, which no other process can share.
-func connect(url string, out io.Writer) (client *redis.Client, closeAll func() error, err error) {
+func connect(url string, out io.Writer) (*redis.Client, error) {
 	if url != "" {
 		options, err := redis.ParseURL(url)
 		if errors.As(err, new(*neturl.Error)) { // it quotes the URL, with its password
-			return nil, nil, errors.New("REDIS_URL: not a valid URL")
+			return nil, errors.New("REDIS_URL: not a valid URL")
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("REDIS_URL: %w", err)
+			return nil, fmt.Errorf("REDIS_URL: %w", err)
 		}
-		client := redis.NewClient(options)
-		return client, client.Close, nil
+		return redis.NewClient(options), nil
 	}
 	if strconv.IntSize < 64 {
-		return nil, nil, errors.New("on a 32-bit system, the embedded Redis would cut fencing tokens short: set REDIS_URL to a real one")
+		return nil, errors.New("on a 32-bit system, the embedded Redis would cut fencing tokens short: set REDIS_URL to a real one")
 	}
 	embedded := miniredis.NewMiniRedis()
 	embedded.ClockTTL(true) // else leases would never end
 	if err := embedded.Start(); err != nil {
-		return nil, nil, fmt.Errorf("start the embedded Redis: %w", err)
+		return nil, fmt.Errorf("start the embedded Redis: %w", err)
 	}
 	fmt.Fprintln(out, "redis: embedded, for this process alone; set REDIS_URL to run several")
-	client = redis.NewClient(&redis.Options{Addr: embedded.Addr()})
-	return client, func() error { defer embedded.Close(); return client.Close() }, nil
+	return redis.NewClient(&redis.Options{Addr: embedded.Addr()}), nil
 }

@@ -42,7 +42,6 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer client.Close()
 
 	manager, err := redislock.NewLockManager(client, redislock.WithPrefix("quickstart:"))
 	if err != nil {

@@ -44,7 +44,7 @@ func main() {
 	// Let current requests finish, including those that wait for a lock.
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	if err := errors.Join(server.Shutdown(ctx), locks.Shutdown(ctx), client.Close()); err != nil {
+	if err := errors.Join(server.Shutdown(ctx), locks.Shutdown(ctx)); err != nil {
 		log.Fatal(err)
 	}
 }

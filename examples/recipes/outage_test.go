@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -154,12 +155,9 @@ func TestPollerLogsALossOnce(t *testing.T) {
 	})
 }
 
-func TestFirstProgramFinishesItsJobWhenItIsStopped(t *testing.T) {
-	requireJobOutlastsStop(t)
-}
-
-// The call in the comment of serve takes the place of the end of main, as the page says.
-func TestGracefulStopFitsIntoTheFirstProgram(t *testing.T) {
+// withEachStop runs test on the first program as it stands, and with the graceful stop. For that, the call in the comment
+// of serve takes the place of the end of main, as the page says. changes are as for BuildReadme.
+func withEachStop(t *testing.T, changes []string, test func(*testing.T, *redistest.Program)) {
 	find := func(file, pattern string) string {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
@@ -169,34 +167,73 @@ func TestGracefulStopFitsIntoTheFirstProgram(t *testing.T) {
 	}
 	endOfMain := find("main.go", `(?s)defer stop\(\)\n(.*?\n}\n)`)
 	call := strings.ReplaceAll(find("stop.go", `((?://\t.*\n)+)`), "//", "")
-	requireJobOutlastsStop(t, endOfMain, call+"}\n"+find("stop.go", `(?s)(func serve.*)`))
+	freePort := []string{`net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))`, "net.Listener(listener()), error(nil)"}
+	for name, stop := range map[string][]string{
+		"first program": nil,
+		"graceful stop": {endOfMain, call + "}\n" + find("stop.go", `(?s)(func serve.*)`)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, redistest.BuildReadme(t, "../../docs/recipes.md", slices.Concat(stop, freePort, changes)...))
+		})
+	}
 }
 
-// requireJobOutlastsStop runs the first program, with changes as for BuildReadme, and stops it during a job.
-func requireJobOutlastsStop(t *testing.T, changes ...string) {
-	program := redistest.BuildReadme(t, "../../docs/recipes.md", append(changes,
-		`net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))`, "net.Listener(listener()), error(nil)",
+// postJob asks a running service for a job of tenant 7, and returns the status: 0 if there is no response.
+func postJob(url string) int {
+	response, err := http.Post(url+"/tenants/7/jobs", "", nil)
+	if err != nil {
+		return 0
+	}
+	response.Body.Close()
+	return response.StatusCode
+}
+
+func TestProgramFinishesItsJobWhenItIsStopped(t *testing.T) {
+	changes := []string{
 		"500 * time.Millisecond", "time.Minute", // the machine may be busy
 		`"log"`, `"log"; _ "expvar"`,
-		"begun = true", `begun = true; log.Print("begun")`)...)
-	server := redistest.Start(t)
-	require.NoError(t, server.Client(nil).Set(t.Context(), "tenant:7", "the service's own data", 0).Err())
-	service := program.Start(server.Addr, "", "REDIS_ADDR=")
-	url, statuses := service.URL(), make(chan int, 1)
-	debug, err := http.Get(url + "/debug/vars")
-	require.NoError(t, err)
-	debug.Body.Close()
-	require.Equal(t, http.StatusNotFound, debug.StatusCode)
-	go func() {
-		defer close(statuses)
-		if response, err := http.Post(url+"/tenants/7/jobs", "", nil); err == nil {
-			response.Body.Close()
-			statuses <- response.StatusCode
+		"begun = true", `begun = true; log.Print("begun")`,
+	}
+	withEachStop(t, changes, func(t *testing.T, program *redistest.Program) {
+		server := redistest.Start(t)
+		require.NoError(t, server.Client(nil).Set(t.Context(), "tenant:7", "the service's own data", 0).Err())
+		service := program.Start(server.Addr, "", "REDIS_ADDR=")
+		url, statuses := service.URL(), make(chan int, 1)
+		debug, err := http.Get(url + "/debug/vars")
+		require.NoError(t, err)
+		debug.Body.Close()
+		require.Equal(t, http.StatusNotFound, debug.StatusCode)
+		go func() { statuses <- postJob(url) }()
+		redistest.Await("begun", 1, service)
+		service.Signal(syscall.SIGTERM)
+		require.Equal(t, http.StatusNoContent, <-statuses)
+		require.NoError(t, service.Wait())
+		require.Zero(t, server.Client(nil).Exists(t.Context(), "shop:prod:locks:tenant:7").Val())
+	})
+}
+
+// In go-redis 9.19, closing the client can block for as long as Redis is frozen.
+func TestProgramStopsWhileRedisIsFrozen(t *testing.T) {
+	require.False(t, redistest.GoRedisAtLeast(20), "go.mod must keep the oldest go-redis that the library supports")
+	withEachStop(t, nil, func(t *testing.T, program *redistest.Program) {
+		server := redistest.Start(t)
+		service := program.Start(server.Addr, "", "REDIS_ADDR=")
+		url := service.URL()
+		require.NotZero(t, postJob(url)) // which leaves an open connection
+		server.Freeze()
+		require.NotZero(t, postJob(url)) // which leaves requests without a reply
+
+		service.Signal(syscall.SIGTERM)
+		ended := make(chan error, 1)
+		go func() { ended <- service.Wait() }()
+		select {
+		case err := <-ended:
+			if err != nil {
+				require.ErrorContains(t, err, "exit status 1", "it may only report that Redis does not answer")
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("the program does not stop:\n%s", redistest.Output(service))
 		}
-	}()
-	redistest.Await("begun", 1, service)
-	service.Signal(syscall.SIGTERM)
-	require.Equal(t, http.StatusNoContent, <-statuses)
-	require.NoError(t, service.Wait())
-	require.Zero(t, server.Client(nil).Exists(t.Context(), "shop:prod:locks:tenant:7").Val())
+	})
 }

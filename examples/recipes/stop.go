@@ -11,9 +11,9 @@ import (
 )
 
 // serve answers requests until stop ends, as a context from signal.NotifyContext does.
-// It returns within about 25 s after that. Close the Redis client only then:
+// It returns within about 25 s after that. End main with it:
 //
-//	if err := errors.Join(serve(told, listener, routes, locks), client.Close()); err != nil {
+//	if err := serve(told, listener, routes, locks); err != nil {
 //		log.Fatal(err)
 //	}
 func serve(stop context.Context, listener net.Listener, handler http.Handler, locks *redislock.LockManager) error {
