@@ -48,7 +48,7 @@ func table() []row {
 	vanishing := rollingRestart{ttl: 45 * time.Second, lock: renewing, vanish: true}
 	vanishingUnrenewed := rollingRestart{ttl: time.Hour, vanish: true}
 	restSuffices := says("failover.md", "the rest of the checklist still covers a crash, a failover and a partition")
-	waitToForce := says("failover.md", "wait `min-replicas-max-lag` and 3 s more before you force")
+	waitToForce := says("failover.md", "only if none has happened 10 s after the cut, and repeat the command while Sentinel refuses it")
 	brief := withTTL(ttl)
 	const wait = 3 * time.Second
 
@@ -106,8 +106,8 @@ func table() []row {
 		{"two cluster failovers", says("failover.md", "four times `cluster-node-timeout`"), failoversToOneNode(0), failoversToOneNode(4 * downAfter)},
 		{"fresh replica", says("failover.md", "give the new master no fresh replica"),
 			wakesWithAReplica(true).on(cluster, brief), wakesWithAReplica(false).on(cluster, brief)},
-		{"forced failover, Sentinel", waitToForce, forcedAfter(0).on(sentinel, brief), forcedAfter(maxLag+3*time.Second).on(sentinel, brief)},
-		{"forced failover, cluster", waitToForce, forcedAfter(0).on(cluster, brief), forcedAfter(maxLag+3*time.Second).on(cluster, brief)},
+		{"forced failover, Sentinel", waitToForce, forcedAfter(0).on(sentinel, brief), forcedAfter(10*time.Second).on(sentinel, brief)},
+		{"forced failover, cluster", waitToForce, forcedAfter(0).on(cluster, brief), forcedAfter(10*time.Second).on(cluster, brief)},
 		{"quorum restart, delay", says("quorum.md", "Delay a node's start by the longest TTL"), crash.on(quorum, defaults), crashFor(ttl).on(quorum, defaults)},
 		{"rolling restart", says("quorum.md", "| default | 3 s"), closing.waiting(0), inTime(closing.waiting(wait))},
 		{"rolling restart, guard", says("quorum.md", "the default + `maxTTL` + 2 s"),
