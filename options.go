@@ -319,8 +319,8 @@ func WithValue(value string) LockOption {
 // WithWaitTimeout makes a call give up if its turn does not come within d, which must be positive. The call leaves the
 // queue and fails with [ErrNotAcquired], not with [context.DeadlineExceeded]. It may take up to 100 ms longer to find out
 // who holds the key: see [HeldError]. A turn that has already come may still be confirmed within those 100 ms, as with
-// [WithReplicas], and the call then succeeds. That does not apply to a call with more than 1,000 keys, which may need
-// that time to release them.
+// [WithReplicas], and the call then succeeds. If a call for more than 1,000 keys fails after such a turn, it may take
+// another 100 ms to release them.
 //
 // d bounds the wait for other holders, not the request: however short d is, the first attempt gets as long as
 // [LockManager.TryLock] does (5 s, or the TTL if that is shorter), so a free key is acquired. To bound the whole call,

@@ -22,7 +22,8 @@ const (
 	firstChunkAfterWait = 64
 
 	// rollbackTimeout is how long a failed multi-key call waits for the release of its keys. WithWaitTimeout promises
-	// one limit for what follows the wait, whether that is this release or the lookup of a single key's holder.
+	// one limit for what follows the wait, whether that is this release or the lookup of a single key's holder. See
+	// rollbackDeadline for the exception.
 	rollbackTimeout = congestion.LookupTimeout
 )
 

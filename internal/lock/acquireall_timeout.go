@@ -65,16 +65,15 @@ func (l *Lock) getsOvertime() bool {
 		return false
 	case len(mk.locks) == 0: // it is between two requests for its first key, so it has no turn to keep
 		return false
-	case len(mk.keys) > maxChunk: // releasing so many keys may need all of rollbackTimeout
-		return false
 	default:
 		return !slices.ContainsFunc(mk.locks, (*Lock).awaitsTurn)
 	}
 }
 
-// rollbackDeadline returns until when a call that gave up at the given time waits for the release of its keys.
+// rollbackDeadline returns until when a call that gave up at the given time waits for the release of its keys. An
+// overtime counts against rollbackTimeout, unless there are so many keys that their release may need all of it.
 func (mk *multiKey) rollbackDeadline(gaveUp time.Time) time.Time {
-	if mk.overtime != nil {
+	if mk.overtime != nil && len(mk.keys) <= maxChunk {
 		return mk.overtime.began.Add(rollbackTimeout)
 	}
 	return gaveUp.Add(rollbackTimeout)

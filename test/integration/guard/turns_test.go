@@ -271,23 +271,52 @@ func TestLateTurnOfOneOfSeveralKeys(t *testing.T) {
 	})
 }
 
-// The releases of many keys can take far longer than a round trip, so such a call needs all its extra time for them.
+// manyKeys returns a call for "key", "second", and so many keys that sort before them that there are n in all.
+func manyKeys(n int) (call waitingCall, early []string) {
+	for i := range n - 2 {
+		early = append(early, fmt.Sprint("early:", i))
+	}
+	return func(ctx context.Context, m *redislock.LockManager, opts ...redislock.LockOption) (*redislock.Lock, error) {
+		l := m.LockAll(ctx, append([]string{"key", "second"}, early...), maxTTL, opts...)
+		return l, l.Wait().Err
+	}, early
+}
+
+// On a crowded key every turn is late, so a call that gave its turn up would never be served.
+func TestLateTurnOfManyKeysIsKept(t *testing.T) {
+	harness.SkipIfShort(t)
+	for _, n := range []int{1000, 1001} {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			onSite(t, func(t *testing.T, s *site) {
+				call, _ := manyKeys(n)
+				over, err := s.lateTurn(ctx, call, distance{replica: 10 * time.Millisecond})
+				require.NoError(t, err)
+				require.Positive(t, over)
+			})
+		})
+	}
+}
+
+// The releases of many keys can take far longer than a round trip, so such a call gets its extra time again for them.
 func TestLateTurnLeavesTimeToReleaseManyKeys(t *testing.T) {
 	harness.SkipIfShort(t)
-	keys := []string{"key", "second"}
-	for i := range 999 {
-		keys = append(keys, fmt.Sprint("early:", i))
-	}
 	onSite(t, func(t *testing.T, s *site) {
-		holder := harness.Acquire(t, s.Manager, "key", maxTTL)
+		call, early := manyKeys(1001)
 		harness.Acquire(t, s.Manager, "second", maxTTL)
-		many := func(ctx context.Context, m *redislock.LockManager, opts ...redislock.LockOption) (*redislock.Lock, error) {
-			l := m.LockAll(ctx, keys, maxTTL, opts...)
-			return l, l.Wait().Err
-		}
-		over, err := s.lateTurnAfter(ctx, holder, many, distance{replica: 10 * time.Millisecond, release: 5 * time.Millisecond})
+		over, err := s.lateTurn(ctx, call, distance{replica: 10 * time.Millisecond, release: 5 * time.Millisecond})
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.LessOrEqual(t, over, 2*extraWait)
+		require.False(t, slices.ContainsFunc(early, s.Server.Exists), "a program that exits now leaves keys taken")
+	})
+}
+
+func TestLateTurnOfAThousandKeysFailsInTime(t *testing.T) {
+	harness.SkipIfShort(t)
+	onSite(t, func(t *testing.T, s *site) {
+		call, _ := manyKeys(1000)
+		harness.Acquire(t, s.Manager, "second", maxTTL)
+		over, err := s.lateTurn(ctx, call, distance{replica: 10 * time.Millisecond, release: 5 * time.Millisecond})
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.LessOrEqual(t, over, extraWait)
-		require.False(t, slices.ContainsFunc(keys[2:], s.Server.Exists), "a program that exits now leaves keys taken")
 	})
 }
