@@ -32,7 +32,7 @@ jobs:
           - bench-test bench-quick
         include:
           - targets: partitions
-            options: --cap-add=SYS_ADMIN --cap-add=NET_ADMIN # for a network namespace, without which it skips
+            options: --cap-add=SYS_ADMIN --cap-add=NET_ADMIN # for unshare and nft, without which it fails
     runs-on: ubuntu-latest
     timeout-minutes: 240
     container:

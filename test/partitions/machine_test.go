@@ -35,7 +35,7 @@ func needRedis7(t *testing.T) {
 	version, err := exec.Command("redis-server", "--version").Output()
 	require.NoError(t, err)
 	if regexp.MustCompile(` v=[1-6]\.`).Match(version) {
-		t.Skipf("needs Redis 7 or newer, for bind-source-addr: %s", version)
+		skipOrFail(t, "needs Redis 7 or newer, for bind-source-addr: %s", version)
 	}
 }
 

@@ -22,7 +22,7 @@ const (
 	addChain = "add table ip partitions; add chain ip partitions cuts { type filter hook input priority 0; }"
 )
 
-// runIsolated runs a parallel subtest in a new process with a network namespace of its own, or skips it.
+// runIsolated runs a parallel subtest in a new process with a network namespace of its own.
 func runIsolated(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) {
 		if os.Getenv(isolated) != "" {
@@ -33,7 +33,7 @@ func runIsolated(t *testing.T, name string, test func(*testing.T)) {
 		t.Parallel()
 		for _, probe := range []*exec.Cmd{unshared("ip", "link", "set", "lo", "up"), unshared("nft", addChain)} {
 			if out, err := probe.CombinedOutput(); err != nil {
-				t.Skipf("needs a network namespace with ip and nft: %v: %v\n%s", probe, err, out)
+				skipOrFail(t, "needs a network namespace with ip and nft: %v: %v\n%s", probe, err, out)
 			}
 		}
 		self, err := os.Executable()

@@ -3,6 +3,7 @@ package partitions
 import (
 	"flag"
 	"math/rand/v2"
+	"os"
 	"testing"
 	"time"
 
@@ -38,7 +39,7 @@ func TestPartitions(t *testing.T) {
 	}
 	needRedis7(t)
 	if !redistest.GoRedisAtLeast(22) {
-		t.Skip("the manual asks for go-redis 9.22 or newer, which make partitions uses")
+		skipOrFail(t, "the manual asks for go-redis 9.22 or newer, which make partitions uses")
 	}
 	if *seed == 0 {
 		*seed = rand.Uint64N(1e9) + 1
@@ -52,6 +53,15 @@ func TestPartitions(t *testing.T) {
 		runIsolated(t, name+" without the checklist", func(t *testing.T) { without(t, start(t, onlyTimeouts(list))) })
 		runIsolated(t, name+" with the checklist", func(t *testing.T) { with(t, start(t, list)) })
 	}
+}
+
+// skipOrFail ends a test that cannot run here. Like redistest.NeedServer, it fails the test under make and in CI.
+func skipOrFail(t *testing.T, format string, args ...any) {
+	t.Helper()
+	if os.Getenv("REDISLOCK_TEST_REQUIRE_REDIS") != "" {
+		t.Fatalf(format, args...)
+	}
+	t.Skipf(format, args...)
 }
 
 // onlyTimeouts keeps of the checklist only when a master counts as failed, so that the same fault causes a failover.
