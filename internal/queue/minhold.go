@@ -48,8 +48,8 @@ func (be *Backend) beginMinHold(o *op) (released bool, err error) {
 		return false, nil
 	}
 	left := time.Duration(ms) * time.Millisecond
-	if be.Closed() || !be.minHolds.hasRoomFor(left) {
-		return true, nil // the minimum-hold marker expires by itself
+	if be.Closed() || !be.minHolds.shouldRemember(left) {
+		return true, nil // the placeholder expires by itself
 	}
 	be.handOverAfter(be.orphan(lock.Orphan{Key: o.ticket.Key, Value: o.ticket.minHoldValue()}), left)
 	return true, nil
@@ -65,8 +65,8 @@ func (be *Backend) handOverAfter(x *ticket, d time.Duration) {
 	})
 }
 
-// hasRoomFor reports whether to remember a hold that has this much time left (G9).
-func (r minHolds) hasRoomFor(left time.Duration) bool {
+// shouldRemember reports whether a hold that has this much time left gets a timer (G9).
+func (r minHolds) shouldRemember(left time.Duration) bool {
 	return len(r) < maxMinHolds || left <= longMinHold
 }
 
