@@ -36,38 +36,48 @@ func (x *examination) compareWithChecklist() {
 	}
 	failsOver := x.slots || x.server.failover != nil
 	for _, s := range x.masters {
-		if !failsOver && s.online == 0 && len(s.replicas) == 0 && !x.server.replicas.on() {
-			continue // one server
-		}
-		x.countReplicas(s)
-		if failsOver && s.isStalled(x.server.replicas.n) {
-			x.add(s.master.addr, "failover", warning, "if it has replaced another master, give it no fresh replica while "+
-				"that one is away with a replica of its own: both could then grant the same lock. If it will not return, stop it for good first")
-		}
-		if !failsOver && len(s.replicas) == 0 {
-			continue
-		}
-		if !failsOver {
+		switch {
+		case failsOver:
+			x.countReplicas(s)
+			x.checkFailover(s)
+			x.compareMembers(s, timeout)
+		case len(s.replicas) > 0:
+			x.countReplicas(s)
 			x.add(s.master.addr, "failover", warning, "not checked: only with --sentinel or --cluster is it known how soon a silent master is replaced. "+
 				"That must take %v or more", shortestTimeout)
+			x.compareMembers(s, timeout)
+		case s.online != 0 || x.server.replicas.on(): // it may have replicas, or needs some
+			x.countReplicas(s)
 		}
-		if x.server.failover != nil && len(s.replicas) > 0 && !slices.ContainsFunc(s.replicas, x.mayPromote) {
-			x.add(s.master.addr, "failover", warning, "replica-priority is 0 on every replica, so none can replace this master: set it to 100")
+	}
+}
+
+// checkFailover warns if a master may have replaced one that is still running, or cannot be replaced itself.
+func (x *examination) checkFailover(s shard) {
+	if s.isStalled(x.server.replicas.n) {
+		x.add(s.master.addr, "failover", warning, "if it has replaced another master, give it no fresh replica while "+
+			"that one is away with a replica of its own: both could then grant the same lock. If it will not return, stop it for good first")
+	}
+	if x.server.failover != nil && len(s.replicas) > 0 && !slices.ContainsFunc(s.replicas, x.mayPromote) {
+		x.add(s.master.addr, "failover", warning, "replica-priority is 0 on every replica, so none can replace this master: set it to 100")
+	}
+}
+
+// compareMembers gives a verdict on a master and on each of its replicas.
+func (x *examination) compareMembers(s shard, timeout time.Duration) {
+	common := func(m member) []comparison {
+		return []comparison{
+			m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.maxTTL),
+			m.compareSyncDelay(), m.compareMigration(),
 		}
-		common := func(m member) []comparison {
-			return []comparison{
-				m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.maxTTL),
-				m.compareSyncDelay(), m.compareMigration(),
-			}
+	}
+	x.verdict(s.master, "master", append(common(s.master), s.master.compareTools())...) // its trial has covered eviction and rights
+	for _, m := range s.replicas {
+		all := append(common(m), m.compareEviction(), m.compareRights())
+		if x.mayPromote(m) {
+			all = append(all, m.compareChain(), m.compareTools())
 		}
-		x.verdict(s.master, "master", append(common(s.master), s.master.compareTools())...) // its trial has covered eviction and rights
-		for _, m := range s.replicas {
-			all := append(common(m), m.compareEviction(), m.compareRights())
-			if x.mayPromote(m) {
-				all = append(all, m.compareChain(), m.compareTools())
-			}
-			x.verdict(m, "replica", all...)
-		}
+		x.verdict(m, "replica", all...)
 	}
 }
 
