@@ -88,7 +88,9 @@ func (s samples) chart(scenarios []string, bar func(scenario, peer string) (floa
 			return chart{}
 		}
 	}
-	return chart{bars: barsOf(s.peers(""), scenarios, bar)}
+	advised := []string{guardPeer.name, replicasPeer.name, waitPeer.name} // only serviceChart shows them
+	peers := slices.DeleteFunc(s.peers(""), func(name string) bool { return slices.Contains(advised, name) })
+	return chart{bars: barsOf(peers, scenarios, bar)}
 }
 
 // barsOf returns a bar in each group for those of the peers that have a colour and a value.
@@ -156,27 +158,23 @@ func (s samples) networkCharts() (all []chart) {
 	return all
 }
 
-// serviceChart shows the percentiles of the wait for a hot key.
+// serviceChart shows the README's table.
 func (s samples) serviceChart() chart {
-	scenario := readmeService
-	c := chart{file: "service.svg", axis: "ms", log: true, floor: 1, title: "Wait for a hot key by percentile: " + describeService(scenario)}
-	for _, p := range percentiles {
-		c.groups = append(c.groups, fmt.Sprint(p, "th"))
+	c := chart{file: "service.svg", axis: "ms", log: true, floor: 1}
+	c.title = fmt.Sprintf("Wait at %s: median and range of %d rounds", describeService(readmeService), s.roundCount(readmeService))
+	for _, f := range readmeFigures {
+		c.groups = append(c.groups, f.text)
 	}
-	libraries := slices.DeleteFunc(s.peers(scenario), func(name string) bool { return !slices.Contains(inService, name) })
-	c.bars = barsOf(libraries, percentiles, func(p int, peer string) (float64, string) {
-		wait := orNone(s.of(scenario, peer, waitFigure("hot", p))) / 1000
-		return wait, twoDigits(wait)
+	wait := func(f headlineFigure, peer string) summary { return s.of(f.scenario, peer, f.figure).in(f.unit) }
+	c.bars = barsOf(inChecklist, readmeFigures, func(f headlineFigure, peer string) (float64, string) {
+		return orNone(wait(f, peer)), short(wait(f, peer).median)
 	})
-	return c
-}
-
-// twoDigits writes a number that has to fit on a narrow bar.
-func twoDigits(n float64) string {
-	if n < 10 {
-		return fmt.Sprintf("%.1f", n)
+	for i, b := range c.bars {
+		for _, f := range readmeFigures {
+			c.bars[i].ranges = append(c.bars[i].ranges, wait(f, b.library))
+		}
 	}
-	return thousands(n)
+	return c
 }
 
 // goroutineHeads names the numbers of goroutines.

@@ -107,26 +107,26 @@ func (s *site) removeReplicas() error {
 
 // checklistFigures are the rows of the table. The advised contenders take part in their scenarios.
 var checklistFigures = []headlineFigure{
+	{oneKeyOfSixteen, "pairs/s", "+ 1 ms, one key, 16 managers: locks per second", 1},
+	{"contended/1x64@1ms", "pairs/s", "one key, 64 callers of one manager: locks per second", 1},
 	{readmeService, waitFigure("hot", 99), describeService(readmeService) + ": hot key, 99th percentile, ms", 1000},
+	{readmeService, waitFigure("hot", 50), "hot key, median, ms", 1000},
 	{readmeService, waitFigure("free", 50), "free key, median, ms", 1000},
 	{readmeService, "server-us/pair", "master's CPU per lock, µs", 1},
-	{oneKeyOfSixteen, "pairs/s", "one key, 16 managers: locks per second", 1},
-	{"contended/1x64@1ms", "pairs/s", "one key, 64 callers of one manager: locks per second", 1},
-	{farService, waitFigure("hot", 99), describeService(farService) + ": hot key, 99th percentile, ms", 1000},
-	{farService, waitFigure("hot", 50), "hot key, median, ms", 1000},
 	{"contended/16x1@2.3ms", "pairs/s", "one key, 16 managers: locks per second", 1},
 	{"contended/16x1@2.3ms", "acquire-p99-us", "their wait, 99th percentile, ms", 1000},
 	{"uncontended/16@2.3ms", "pairs/s", "16 goroutines, a key each: locks per second", 1},
 	{"uncontended/64@2.3ms", "pairs/s", "64 goroutines", 1},
 }
 
-// farService brings the hot keys close to their capacity, if each lock waits for a replica.
-var farService = atRoundTrip(serviceName(lightRate), far)
+// nearService is in no table, but the guard has a target there.
+var nearService = atRoundTrip(serviceName(lightRate), near)
 
 const oneKeyOfSixteen = "contended/16x1@1ms"
 
 func measuresChecklist(scenario string) bool {
-	return slices.ContainsFunc(checklistFigures, func(f headlineFigure) bool { return f.scenario == scenario })
+	return scenario == nearService ||
+		slices.ContainsFunc(checklistFigures, func(f headlineFigure) bool { return f.scenario == scenario })
 }
 
 // inChecklist are the libraries of a service, with the guard beside the defaults, and then the two that wait for a replica.
@@ -143,7 +143,7 @@ func (s samples) targetsOfTheGuard() []verdict {
 	best := s.bestPeer(oneKeyOfSixteen)
 	rate := s.compare(oneKeyOfSixteen, guardPeer.name, best)
 	rate.target, rate.reached = "WithRestartGuard, + 1 ms, one key, 16x1: 1.1 times "+best, rate.times >= 1.1
-	wait := s.compareBy(readmeService, guardPeer.name, redislockPeer.name, waitFigure("hot", 99), " µs")
+	wait := s.compareBy(nearService, guardPeer.name, redislockPeer.name, waitFigure("hot", 99), " µs")
 	wait.target = "WithRestartGuard, + 1 ms, hot key, 99th percentile: at most 1.2 of that without"
 	wait.reached = wait.measured && wait.times <= 1.2
 	return []verdict{rate, wait}

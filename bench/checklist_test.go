@@ -20,6 +20,11 @@ func TestDefaultRunFillsTheChecklistsTable(t *testing.T) {
 	}
 }
 
+func TestDefaultRunMeasuresTheGuardsTarget(t *testing.T) {
+	plan := options{scenarios: regexp.MustCompile("."), skip: regexp.MustCompile("^$")}.plan()
+	require.True(t, slices.ContainsFunc(plan, func(s scenario) bool { return s.name == nearService && s.admits(guardPeer) }))
+}
+
 func TestPerformancePageNamesTheRunOnce(t *testing.T) {
 	r := someService(readmeService)
 	require.Equal(t, 1, strings.Count(r.summary()+r.checklist(), r.course()))
@@ -27,8 +32,8 @@ func TestPerformancePageNamesTheRunOnce(t *testing.T) {
 
 func TestRoundTripToAReplicaIsNoSaturation(t *testing.T) {
 	for peer, want := range map[string]string{guardPeer.name: saturated, replicasPeer.name: "", waitPeer.name: ""} {
-		s := samples{{Scenario: farService, Peer: peer, Figures: figures{"ping-us": 2400, waitFigure("free", 50): 5500}}}
-		require.Equal(t, want, s.state(farService, peer), peer)
+		s := samples{{Scenario: readmeService, Peer: peer, Figures: figures{"ping-us": 2400, waitFigure("free", 50): 5500}}}
+		require.Equal(t, want, s.state(readmeService, peer), peer)
 	}
 }
 

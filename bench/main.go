@@ -47,7 +47,7 @@ func main() {
 		loads = flag.String("recovery", "", "in place of the benchmark, measure the recovery from a stall at these `loads`, such as server:0.8,quorum:0.6,cluster:0.5; only -deadline, -keys, -wait, -peers and -rounds apply")
 		waits = flag.String("deadline", "", "with -recovery: the callers' `deadlines`, such as 1s,2.4s,10s: each load is measured with each; empty: "+requestTimeout.String())
 	)
-	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default")
+	flag.IntVar(&o.rounds, "rounds", defaultRounds, "how often everything is measured; long scenarios less often, unless this is above the default; the README's service more often, unless this is below it")
 	flag.DurationVar(&o.span, "for", defaultSpan, "how long each measurement of throughput takes; open loops take a multiple")
 	flag.IntVar(&o.rate, "rate", 0, "requests a second of the heavier service; 0: the highest that all libraries keep up with in a trial")
 	flag.BoolVar(&o.quick, "quick", false, "a short form, to see that all works: one round, -for 200ms, no 100,000 locks, large fleets or overload on free keys")

@@ -86,6 +86,9 @@ func TestScenarioSelectionForEachRTT(t *testing.T) {
 		if kindOf(s.name) == ofService {
 			want = defaultRounds
 		}
+		if s.name == "service/1000@2.3ms" {
+			want = 9
+		}
 		require.Equal(t, want, s.roundsOf(defaultRounds), s.name)
 		require.Equal(t, 1, s.roundsOf(1), s.name)
 		require.Equal(t, 9, s.roundsOf(9), s.name)

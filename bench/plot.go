@@ -52,26 +52,38 @@ type bars struct {
 	library string
 	values  []float64 // by group; NaN: none
 	labels  []string
+	ranges  []summary // of the values over the rounds; nil: none are drawn
+}
+
+// top returns how high the bar of a group reaches, with its range.
+func (b bars) top(group int) float64 {
+	if b.ranges == nil {
+		return b.values[group]
+	}
+	return b.ranges[group].most
 }
 
 // colours are the same for a library wherever it occurs. Ours stands out; what is
 // of one family has one hue.
 var colours = map[string]color.Color{
-	redislockPeer.name:                        color.RGBA{0xd6, 0x27, 0x28, 0xff},
-	redsyncPeer.name:                          color.RGBA{0x1f, 0x77, 0xb4, 0xff},
+	redislockPeer.name: color.RGBA{0xd6, 0x27, 0x28, 0xff},
+	guardPeer.name:     color.RGBA{0xf0, 0x7a, 0x6a, 0xff},
+	replicasPeer.name:  color.RGBA{0xf8, 0xbc, 0xb0, 0xff},
+	waitPeer.name:      color.RGBA{0x99, 0x99, 0x99, 0xff},
+	redsyncPeer.name:   color.RGBA{0x1f, 0x77, 0xb4, 0xff},
 	onAutoPipeline(redsyncPeer, variant).name: color.RGBA{0xa6, 0xcd, 0xe8, 0xff},
-	bsmPeer.name:                              color.RGBA{0x2c, 0x8c, 0x3c, 0xff},
-	onAutoPipeline(bsmPeer, variant).name:     color.RGBA{0xa8, 0xd8, 0xa0, 0xff},
-	rueidislockPeer.name:                      color.RGBA{0x8e, 0x63, 0xb8, 0xff},
-	rawPeer.name:                              color.RGBA{0x77, 0x77, 0x77, 0xff},
-	onAutoPipeline(rawPeer, floor).name:       color.RGBA{0xbf, 0xbf, 0xbf, 0xff},
-	redsyncUntuned.name:                       color.RGBA{0x12, 0x3c, 0x5e, 0xff},
+	bsmPeer.name:                          color.RGBA{0x2c, 0x8c, 0x3c, 0xff},
+	onAutoPipeline(bsmPeer, variant).name: color.RGBA{0xa8, 0xd8, 0xa0, 0xff},
+	rueidislockPeer.name:                  color.RGBA{0x8e, 0x63, 0xb8, 0xff},
+	rawPeer.name:                          color.RGBA{0x77, 0x77, 0x77, 0xff},
+	onAutoPipeline(rawPeer, floor).name:   color.RGBA{0xbf, 0xbf, 0xbf, 0xff},
+	redsyncUntuned.name:                   color.RGBA{0x12, 0x3c, 0x5e, 0xff},
 }
 
 const (
 	chartWidth  = 24 * vg.Centimeter
 	chartHeight = 10 * vg.Centimeter
-	legendWidth = 5.4 * vg.Centimeter
+	legendWidth = 6.2 * vg.Centimeter
 )
 
 // svg returns the chart, on a white background that suits dark pages too.
@@ -120,16 +132,16 @@ var sans = font.Font{Typeface: "Liberation", Variant: "Sans"}
 // top returns the highest value.
 func (c chart) top() (top float64) {
 	for _, b := range c.bars {
-		for _, value := range b.values {
-			if value > top {
-				top = value
+		for g := range b.values {
+			if b.top(g) > top {
+				top = b.top(g)
 			}
 		}
 	}
 	return top
 }
 
-// Plot draws the bars, each with its label on top.
+// Plot draws the bars, each with its range, and its label on top.
 func (c chart) Plot(canvas draw.Canvas, p *plot.Plot) {
 	x, y := p.Transforms(&canvas)
 	style := p.X.Tick.Label
@@ -146,13 +158,26 @@ func (c chart) Plot(canvas draw.Canvas, p *plot.Plot) {
 				{X: x(left + 0.05*width), Y: foot}, {X: x(left + 0.05*width), Y: head},
 				{X: x(left + 0.95*width), Y: head}, {X: x(left + 0.95*width), Y: foot},
 			})
-			canvas.FillText(style, vg.Point{X: x(left + width/2), Y: head + 2}, b.labels[g])
+			middle, top := x(left+width/2), y(math.Max(b.top(g), p.Y.Min))
+			if b.ranges != nil {
+				drawRange(canvas, middle, y(math.Max(b.ranges[g].least, p.Y.Min)), top)
+			}
+			canvas.FillText(style, vg.Point{X: middle, Y: top + 2}, b.labels[g])
 		}
 	}
 	if c.line != 0 {
 		level := draw.LineStyle{Color: color.Gray{0x33}, Width: 1, Dashes: []vg.Length{4, 3}}
 		canvas.StrokeLine2(level, x(p.X.Min), y(c.line), x(p.X.Max), y(c.line))
 	}
+}
+
+// drawRange draws a vertical line with a cap at each end.
+func drawRange(canvas draw.Canvas, x, low, high vg.Length) {
+	const halfCap = 3
+	line := draw.LineStyle{Color: color.Black, Width: 1}
+	canvas.StrokeLine2(line, x, low, x, high)
+	canvas.StrokeLine2(line, x-halfCap, low, x+halfCap, low)
+	canvas.StrokeLine2(line, x-halfCap, high, x+halfCap, high)
 }
 
 // Thumbnail draws the legend's sample.

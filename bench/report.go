@@ -61,12 +61,16 @@ func (r *results) document() *document {
 
 // method says how the figures were measured. Whatever was merged into the run is named.
 func (d *document) method(r *results) {
-	rounds := 0
-	for _, one := range d.samples {
-		rounds = max(rounds, one.Round+1)
+	rounds := r.Rounds
+	for _, later := range r.Added {
+		rounds = max(rounds, later.Rounds)
+	}
+	readme := ""
+	if n := d.samples.roundCount(readmeService); n > rounds {
+		readme = fmt.Sprintf(" The README's table has %d.", n)
 	}
 	d.text("%s %s Figures are medians of up to %d interleaved rounds of %s; those of a service are %d times as long. "+
-		"Faults, overload and other long scenarios have one round by default.", r.course(), r.setup(), rounds, r.Span, serviceSpans)
+		"Faults, overload and other long scenarios have one round by default.%s", r.course(), r.setup(), rounds, r.Span, serviceSpans, readme)
 	for _, later := range r.Added {
 		d.text("Measured separately, in rounds of %s: %s. %s %s", later.Span, strings.Join(later.Scenarios, ", "), later.course(), later.setup())
 	}
@@ -119,7 +123,7 @@ func (d *document) table(head []string, rows [][]string) {
 	}
 	d.WriteByte('\n')
 	if strings.Contains(strings.Join(slices.Concat(rows...), ""), saturationMark) {
-		d.text("%s Some rounds were saturated.", saturationMark)
+		d.text("%s Saturated: in some rounds, the machine could not carry the load.", saturationMark)
 	}
 }
 
@@ -133,6 +137,13 @@ func median(figure string, unit float64) cell {
 			return short(got.median / unit)
 		}
 		return notMeasured
+	}
+}
+
+// medianAndRange shows the median of a figure and its range over the rounds, in units of so much.
+func medianAndRange(figure string, unit float64) cell {
+	return func(of func(string) summary) string {
+		return median(figure, unit)(of) + rangeOf(of(figure).in(unit))
 	}
 }
 

@@ -216,18 +216,32 @@ func TestServiceLatencyIsComparedWithTheBestCompetitor(t *testing.T) {
 	require.Contains(t, r.summary(), "| "+name+": hot key, 99th percentile, ms | 99 | 1,980 | – | 990 | – |\n")
 }
 
-func TestReadmeShowsAServiceWithOneMillisecondAdded(t *testing.T) {
-	r := someService("service/1000@1ms")
-	r.Samples = append(r.Samples, sample{Scenario: readmeService, Peer: guardPeer.name, Figures: figures{waitFigure("hot", 99): 120_000}})
-	require.Contains(t, r.readme(), "| redislock | 99 | 3 |\n| redislock, WithRestartGuard | 120 | – |\n")
+func TestReadmeShowsTheRangeOverTheRounds(t *testing.T) {
+	r := someService("service/1000@2.3ms")
+	r.Rounds = 2
+	for round, wait := range []float64{120_000, 9000, 3_000_000} {
+		r.Samples = append(r.Samples, measured(readmeService, guardPeer.name, round, waitFigure("hot", 99), wait))
+	}
+	require.Contains(t, r.readme(), "with 2.3 ms added")
+	require.Contains(t, r.readme(), "medians of 3 rounds")
+	require.Contains(t, r.readme(), "| redislock | 99 | 3 |\n| redislock, WithRestartGuard | 120 (9.00–3,000) | – |\n")
 	require.Contains(t, r.readme(), "| redislock, guard and WithReplicas | – | – |\n| SET NX and WAIT | – | – |\n\n")
-	require.Contains(t, r.checklist(), "| 1,000 requests a second, + 1 ms: hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – | – |\n")
-	guard := find(t, r.Samples.targets(), "WithRestartGuard, + 1 ms, hot key")
-	require.Equal(t, "1.21", guard.ratio)
-	require.False(t, guard.reached)
-	svg, err := r.Samples.serviceChart().svg()
+	require.Contains(t, r.checklist(), "| 1,000 requests a second, + 2.3 ms: hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – | – |\n")
+	require.Regexp(t, `up to 2 interleaved rounds .* The README's table has 3\.`, r.summary())
+
+	c := r.Samples.serviceChart()
+	require.Equal(t, summary{120, 9, 3000, 3}, c.bars[1].ranges[0])
+	require.Equal(t, 3000.0, c.top())
+	svg, err := c.svg()
 	require.NoError(t, err)
 	require.Contains(t, string(svg), ">1,980<")
+}
+
+func TestGuardsTargetIsOnTheServiceWithOneMillisecondAdded(t *testing.T) {
+	s := append(someService("service/1000@1ms").Samples, measured("service/1000@1ms", guardPeer.name, 0, waitFigure("hot", 99), 120_000))
+	guard := find(t, s.targets(), "WithRestartGuard, + 1 ms, hot key")
+	require.Equal(t, "1.21", guard.ratio)
+	require.False(t, guard.reached)
 }
 
 // The ranks are those of the usual tables for the sign test.
@@ -337,7 +351,7 @@ func TestFailureAndSaturationAreShownForEveryLibrary(t *testing.T) {
 	}}
 	for _, text := range []string{
 		"| free key, median, ms | failed | failed | – | 300† | 0.30 |", "| 16 | failed | – |",
-		"| 1,000, one server: **saturated** |", "| 300, cluster of three: **failed** | – |",
+		"| 1,000, one server† |", "| 300, cluster of three: **failed** | – |",
 	} {
 		require.Contains(t, r.summary(), text)
 	}
@@ -350,7 +364,7 @@ func TestOneSaturatedRoundMarksItsCellsInEveryTable(t *testing.T) {
 	r := new(results)
 	add := func(round int, freeWait float64) {
 		f := figures{"ping-us": 1000, waitFigure("free", 50): freeWait, waitFigure("hot", 99): 84_000}
-		for _, scenario := range []string{readmeService, serviceName(lightRate)} {
+		for _, scenario := range []string{readmeService, nearService, serviceName(lightRate)} {
 			for _, peer := range []string{redislockPeer.name, guardPeer.name} {
 				r.Samples = append(r.Samples, sample{Scenario: scenario, Peer: peer, Round: round, Figures: f})
 			}
@@ -364,8 +378,8 @@ func TestOneSaturatedRoundMarksItsCellsInEveryTable(t *testing.T) {
 	}
 	add(2, 9000)
 	for _, page := range pages() {
-		require.Regexp(t, `\| (84|84,000 µs)† \|`, page)
-		require.Contains(t, page, "|\n\n† Some rounds were saturated.\n")
+		require.Regexp(t, `\| (84|84 \(84–84\)|84,000 µs)† \|`, page)
+		require.Contains(t, page, "|\n\n† Saturated: in some rounds, the machine could not carry the load.\n")
 	}
 	require.Contains(t, r.report(), "| 84,000 µs† | 84,000 µs† |")
 	require.Regexp(t, `saturated +saturated\n`, r.figures())

@@ -30,14 +30,22 @@ type scenario struct {
 	measure method
 }
 
-// readmeService is the scenario of the table and the plot in the project's README.
-var readmeService = atRoundTrip(serviceName(lightRate), near)
+// readmeService is the scenario of the table and the plot in the project's README. It brings the hot keys close to their
+// capacity, if each lock waits for a replica.
+var readmeService = atRoundTrip(serviceName(lightRate), far)
 
-// cited are the scenarios that the project's README rests on. They get all rounds.
-var cited = []string{readmeService, "uncontended/1", "uncontended/4", "contended/16x1"}
+// readmeRounds is how often readmeService is measured, unless fewer than defaultRounds are asked for: its 99th percentiles
+// vary widely.
+const readmeRounds = 9
+
+// cited are other scenarios that the project's README or a target rests on. They get all rounds.
+var cited = []string{nearService, "uncontended/1", "uncontended/4", "contended/16x1"}
 
 // roundsOf returns how often the scenario is measured, if so many rounds are asked for.
 func (s scenario) roundsOf(asked int) int {
+	if s.name == readmeService && asked >= defaultRounds {
+		return max(asked, readmeRounds)
+	}
 	if s.rounds > 0 && asked <= defaultRounds && !slices.Contains(cited, s.name) {
 		return min(asked, s.rounds)
 	}

@@ -23,6 +23,11 @@ type summary struct {
 	rounds              int
 }
 
+// in returns the summary in units of so much.
+func (s summary) in(unit float64) summary {
+	return summary{s.median / unit, s.least / unit, s.most / unit, s.rounds}
+}
+
 // summarize returns the median and the bounds of the values.
 func summarize(values []float64) summary {
 	if len(values) == 0 {
@@ -109,6 +114,16 @@ func (s samples) rounds(scenario, peer string) (some samples) {
 		}
 	}
 	return some
+}
+
+// roundCount returns how often a scenario was measured.
+func (s samples) roundCount(scenario string) (n int) {
+	for _, one := range s {
+		if one.Scenario == scenario {
+			n = max(n, one.Round+1)
+		}
+	}
+	return n
 }
 
 // The states in which figures are missing, or measure the machine more than the lock.

@@ -46,17 +46,33 @@ var faults = []headlineFigure{
 // inService are the columns of a service's tables.
 var inService = []string{redislockPeer.name, redsyncPeer.name, redsyncUntuned.name, bsmPeer.name, rueidislockPeer.name}
 
+// readmeFigures are the columns of the README's table, and the groups of its chart.
+var readmeFigures = []headlineFigure{
+	{readmeService, waitFigure("hot", 99), "hot key, 99th percentile", 1000},
+	{readmeService, waitFigure("free", 50), "free key, median", 1000},
+}
+
 // readme returns the table that the project's README shows: what each level of safety costs a service.
 func (r *results) readme() string {
 	d := r.document()
-	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n%s\n"+
-		"The last two wait for a replica.", thousands(lightRate), millis(near), r.CPUs, theService)
-	hot, free := median(waitFigure("hot", 99), 1000), median(waitFigure("free", 50), 1000)
+	d.text("A service gets %s requests a second, with %g ms added to each round trip (`make bench`; %d cores shared with Redis).\n"+
+		"Requests arrive at random in 4 managers, and hold a lock for 2 ms. 320 a second go to 4 hot keys; the others have a key each.\n"+
+		"redsync and bsm/redislock poll every millisecond; redsync's default delay is 50 to 250 ms.\n"+
+		"The last two rows wait for a replica. Figures are medians of %d rounds, with their range.",
+		thousands(lightRate), millis(far), r.CPUs, d.samples.roundCount(readmeService))
+	head := []string{"wait, ms"}
+	for _, f := range readmeFigures {
+		head = append(head, f.text)
+	}
 	var rows [][]string
 	for _, library := range inChecklist {
-		rows = append(rows, []string{library, d.cell(readmeService, library, hot), d.cell(readmeService, library, free)})
+		row := []string{library}
+		for _, f := range readmeFigures {
+			row = append(row, d.cell(f.scenario, library, medianAndRange(f.figure, f.unit)))
+		}
+		rows = append(rows, row)
 	}
-	d.table([]string{"wait, ms", "hot key, 99th percentile", "free key, median"}, rows)
+	d.table(head, rows)
 	return d.String()
 }
 
@@ -77,8 +93,7 @@ func (r *results) summary() string {
 	return d.String()
 }
 
-// headlineWaits shows a service on loopback, and under the heavier load at the longest round trip. The checklist's table
-// has the one between.
+// headlineWaits shows a service on loopback, and under the heavier load at the longest round trip.
 func (d *document) headlineWaits() {
 	var rows [][]string
 	for _, scenario := range []string{serviceName(lightRate), atRoundTrip(serviceName(heavyRate), far)} {
@@ -89,7 +104,7 @@ func (d *document) headlineWaits() {
 		})...)
 	}
 	if rows != nil {
-		d.text("A service. %s", theService)
+		d.text("[The README's service](../README.md#performance), at other loads and distances:")
 		d.table(append([]string{""}, inService...), rows)
 	}
 }
@@ -234,10 +249,6 @@ func (d *document) cell(scenario, library string, show cell) string {
 	return show(func(figure string) summary { return d.samples.of(scenario, library, figure) }) + d.samples.mark(scenario, library)
 }
 
-// theService explains the scenario.
-const theService = "Requests arrive at random in 4 managers, and hold a lock for 2 ms. 320 a second go to 4 hot keys; the others have a key each.\n" +
-	"redsync and bsm/redislock poll every millisecond; redsync's default delay is 50 to 250 ms."
-
 // describeService returns, for example, "1,000 requests a second, + 2.3 ms".
 func describeService(scenario string) string {
 	name, _ := wayOf(scenario)
@@ -267,8 +278,9 @@ func (d *document) scale(on ...topology) {
 			if on == cluster {
 				name = thousands(float64(managers)) + ", cluster of three"
 			}
-			if state := d.samples.state(scaleName(on, managers), redislockPeer.name); state != "" {
-				name += ": **" + state + "**"
+			name += d.samples.mark(scaleName(on, managers), redislockPeer.name)
+			if d.samples.state(scaleName(on, managers), redislockPeer.name) == failed {
+				name += ": **" + failed + "**"
 			}
 			rows = append(rows, []string{
 				name, median("connections/manager", 1)(of), median("server-B/connection", 1000)(of), median("commands/pair", 1)(of),

@@ -168,12 +168,12 @@ func hundredths(ratio float64) string {
 	return fmt.Sprintf("%.2f", ratio)
 }
 
-// rangeOf writes the lowest and the highest of the rounds' ratios, to follow their median. One round has no range.
-func rangeOf(ratio summary) string {
-	if ratio.rounds < 2 {
+// rangeOf writes the lowest and the highest of the rounds, to follow their median. One round has no range.
+func rangeOf(s summary) string {
+	if s.rounds < 2 {
 		return ""
 	}
-	return fmt.Sprintf(" (%s–%s)", hundredths(ratio.least), hundredths(ratio.most))
+	return fmt.Sprintf(" (%s–%s)", hundredths(s.least), hundredths(s.most))
 }
 
 func (s samples) atMost(target, scenario, figure string, limit float64, unit, said string) verdict {
