@@ -108,8 +108,9 @@ func TestEveryScriptIsDescribed(t *testing.T) {
 
 // The README may repeat figures, but only those of the last benchmark. Each of its columns is a row of the manual.
 func TestFiguresOfTheReadmeAreCurrent(t *testing.T) {
-	twoFigures := regexp.MustCompile(`(?m)^\| [^|]+ \| ([\d,.]+†?) \| ([\d,.]+†?) \|$`)
-	rows := twoFigures.FindAllStringSubmatch(read(t, "README.md").text, -1)
+	twoFigures := regexp.MustCompile(`(?m)^\| [^|]+ \| ([\d,.]+†?|failed) \| ([\d,.]+†?|failed) \|$`)
+	ranges := regexp.MustCompile(` \([\d,.]+–[\d,.]+\)`)
+	rows := twoFigures.FindAllStringSubmatch(ranges.ReplaceAllString(read(t, "README.md").text, ""), -1)
 	require.NotEmpty(t, rows)
 	summary := read(t, "docs/performance.md").text
 	for column := 1; column <= twoFigures.NumSubexp(); column++ {
@@ -119,6 +120,18 @@ func TestFiguresOfTheReadmeAreCurrent(t *testing.T) {
 		}
 		if !strings.Contains(summary, figures+"\n") {
 			t.Errorf("README.md has the figures %s, and docs/performance.md does not", figures)
+		}
+	}
+}
+
+// A figure that make bench does not write is false after its next run.
+func TestReadmeHasNoHandWrittenPerformanceFigure(t *testing.T) {
+	sections := find(regexp.MustCompile(`(?s)\n## Performance\n(.*?)\n## `), read(t, "README.md").text)
+	require.Len(t, sections, 1)
+	generatedOrLink := regexp.MustCompile(`(?s)<!-- bench -->.*<!-- /bench -->|\]\([^)]*\)`)
+	for line := range strings.Lines(generatedOrLink.ReplaceAllString(sections[0], "")) {
+		if strings.ContainsAny(line, "0123456789") {
+			t.Errorf("README.md has a figure outside the benchmark's marks: %s", line)
 		}
 	}
 }
