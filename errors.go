@@ -23,7 +23,7 @@ var (
 	//   - [WithRestartGuard] is holding new locks back.
 	//   - [LockManager.LockAll] kept losing keys while it waited for others.
 	//
-	// Only a [*HeldError] proves that the key is busy, because a wait also times out if Redis is silent.
+	// A wait also times out if Redis is silent. Only a [*HeldError] says that the key was taken when it was last seen.
 	ErrNotAcquired error = errNotAcquired
 
 	// ErrNotHeld means that [Lock.Unlock] or [Lock.Extend] was called on a lock that was never acquired, was already

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"os"
 
 	"github.com/redislock/redislock/internal/errs"
 )
@@ -34,7 +35,10 @@ func (mk *multiKey) explain(s *shortfall) (missing int, reason error) {
 // whyMissing returns why part p has not got its key: the latest failure in Redis, and the refusal, which has the
 // HeldError. Either may be nil.
 func (mk *multiKey) whyMissing(p *Lock, tried error) (last, refusal error) {
+	unanswered := errors.Is(tried, errs.ErrNoAnswer) || errors.Is(tried, os.ErrDeadlineExceeded)
 	switch unconfirmed := unconfirmedCause(tried); {
+	case unanswered && mk.hasTimedOut() && p.KnowsOnlyEndedLease(): // as with one key whose holder's lookup fails
+		return p.Failure(), nil
 	case p.Failure() != nil, p.hasFoundKeyTaken(): // the wait has learned more than the try before it
 		return p.Failure(), p.Refusal()
 	case unconfirmed != nil: // the try found the key free, so a refusal names a holder that has left
@@ -44,8 +48,11 @@ func (mk *multiKey) whyMissing(p *Lock, tried error) (last, refusal error) {
 	}
 }
 
-// hasFoundKeyTaken reports whether Redis has called the key taken since the lock was requested.
-func (l *Lease) hasFoundKeyTaken() bool { return l.Line != nil && !l.Line.Contended.Before(l.Began) }
+// hasTimedOut reports whether WithWaitTimeout has ended the call.
+func (mk *multiKey) hasTimedOut() bool {
+	own, ok := context.Cause(mk.ctx).(cancelReason)
+	return ok && errors.Is(own.error, errs.ErrNotAcquired)
+}
 
 // unconfirmedCause returns the error within err that says that too few replicas have confirmed a key, or nil.
 func unconfirmedCause(err error) error {
