@@ -3,7 +3,7 @@
 
 GO ?= go
 export GO
-# Without this, a test that finds no redis-server is skipped, and so is a run of partitions that lacks anything else.
+# Without this, a test that finds no redis-server is skipped.
 export REDISLOCK_TEST_REQUIRE_REDIS = 1
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # The go-redis that make check tests beside the lowest, which is in go.mod. It is fixed, so that no release of go-redis
@@ -139,7 +139,7 @@ deadlocks: redis ## deadlock detection in random graphs
 remedies: redis cc ## the manual's advice: each fault without and with its remedy
 	@$(TEST) -parallel=16 ./remedies -stage
 
-# With Sentinel, the manual asks for a recent go-redis. -v shows the faults.
+# With Sentinel, the manual asks for a recent go-redis. -v shows the faults, or why the run is skipped.
 partitions: redis cc nft ## the checklist under random partitions and crashes; SEED=42
 	@PATH="$$PATH:/usr/sbin" compat/clients/with.sh $(NEWEST) env $(TEST) -v ./partitions -stage $(SEED:%=-seed %)
 

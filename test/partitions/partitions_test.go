@@ -55,10 +55,10 @@ func TestPartitions(t *testing.T) {
 	}
 }
 
-// skipOrFail ends a test that cannot run here. Like redistest.NeedServer, it fails the test under make and in CI.
+// skipOrFail ends a test that cannot run here. In CI, where nobody would notice a skip, it fails the test.
 func skipOrFail(t *testing.T, format string, args ...any) {
 	t.Helper()
-	if os.Getenv("REDISLOCK_TEST_REQUIRE_REDIS") != "" {
+	if os.Getenv("CI") != "" {
 		t.Fatalf(format, args...)
 	}
 	t.Skipf(format, args...)
