@@ -17,7 +17,7 @@
 // [ErrLost], check whether the work was done before you repeat it.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
-// with [Lock.Wait]. A release makes the next live waiter the holder in the same step; nobody polls.
+// with [Lock.Wait]. A release makes the next live waiter the holder in the same step, without polling.
 //
 // # Other kinds of locks
 //
@@ -32,7 +32,8 @@
 // A lock lasts for its TTL and then expires, so that a crashed holder does not block others forever. [WithAutoRenew]
 // renews this lease for as long as the process lives, up to a limit; [Lock.Extend] extends it manually. [Lock.Done] and
 // [Lock.Err] report when and why a lock was lost. They do so no later than the end of the lease on the process's own
-// monotonic clock ([Lock.ValidUntil]), whether or not Redis can be reached.
+// monotonic clock ([Lock.ValidUntil]), whether or not Redis can be reached. In a paused or too busy process, Done can be
+// late.
 //
 // # Stopping
 //

@@ -34,6 +34,8 @@ import (
 //
 //   - If load takes long, the lock is renewed for as long as it runs. Each waiter waits until its own ctx ends; to
 //     limit the wait for all of them, load must limit its own time.
+//   - If load does not store its result, such as "not found", each load serves only its own caller.
+//   - Waiting processes read the stored value under the lock, one after another, so the times of their calls of get add up.
 //   - If the loading process dies, the next process loads ttl later.
 //   - If load or the preceding get fails, Once returns that error unchanged, also to this manager's callers that were
 //     waiting for that call. Callers in other processes make their own attempt.

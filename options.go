@@ -106,7 +106,7 @@ func WithPolling(interval time.Duration) Option {
 //
 // To recognize an acquisition that too few replicas have confirmed, use [errors.As] with an
 // interface{ Unconfirmed() bool }. [LockManager.LockAll] asks once more for such a key. If its wait ends meanwhile, its
-// error has that cause too, unless another caller has taken the key.
+// error has that cause too, unless the manager has since found the key taken, or a request has failed.
 //
 // The option makes it less likely that a failover loses a held lock, but does not rule it out: the promoted replica may not
 // be one that confirmed. Every acquisition takes an extra round trip to the replicas, and a handover takes an extra
