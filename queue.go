@@ -134,8 +134,8 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 // call has waited for about 20 ms. The key was found taken even if Holders is empty: its holder was then unknown, or
 // had just left. While Redis is slow, a wait that has timed out may not ask.
 //
-// If Redis is silent, the state may be old. A wait that times out has no HeldError if Redis has not answered the call, and
-// the last known lease ended over a second ago, or a few round trips more.
+// If Redis is silent, the state may be old. A wait that times out and asks in vain has no HeldError if Redis has told it
+// nothing, and the last known lease has been over for a second plus a few round trips.
 //
 // A call for several keys never asks, as it would hold the other keys meanwhile. The text of its error names no holder,
 // but errors.As still finds the HeldError, with the key that was taken, and its holder if that is known already.
