@@ -138,7 +138,8 @@ func partiesOf(all []inspect.Party) (parties []Party) {
 // nothing, and the last known lease has been over for a second plus a few round trips.
 //
 // A call for several keys never asks, as it would hold the other keys meanwhile. The text of its error names no holder,
-// but errors.As still finds the HeldError, with the key that was taken, and its holder if that is known already.
+// but errors.As still finds the HeldError, with the key that was taken, and its holder if that is known already. On a quorum
+// or with [WithPolling], that state can last for as long as Redis is silent.
 type HeldError struct {
 	Info Info // without Queue
 

@@ -69,6 +69,7 @@ func (l *Lease) HoldMember(now time.Time) {
 // granted delivers a successful result to the caller, and starts to track the lease's expiry.
 func (l *Lock) granted(now time.Time) {
 	l.beginHold(now)
+	l.recordOwnLease()
 	if l.session != nil {
 		l.session.granted(l)
 	}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -160,6 +161,29 @@ func TestCallThatFoundTheKeyTakenKeepsItsHeldError(t *testing.T) {
 				require.NoError(t, b.Client.Set(ctx, "key", "another program", knownLease).Err())
 				time.AfterFunc(time.Second, func() { b.Frozen.Store(true) })
 				require.ErrorAs(t, call(ctx, b.Manager, redislock.WithWaitTimeout(10*time.Second)), new(*redislock.HeldError))
+			})
+		})
+	}
+}
+
+// Redis has named only the first holder. The lease that counts is that of the manager's own caller, who came next.
+func TestOwnCallersLeaseIsTheLastKnownOne(t *testing.T) {
+	for _, c := range []struct {
+		first, own time.Duration
+		isBusy     bool
+	}{{time.Hour, knownLease, false}, {knownLease, time.Hour, true}} {
+		t.Run(c.own.String(), func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				first := harness.Acquire(t, b.Another(t).Manager, "key", c.first)
+				own := b.Manager.Lock(ctx, "key", c.own)
+				b.Manager.Lock(ctx, "key", knownLease)
+				time.Sleep(100 * time.Millisecond)
+				require.NoError(t, first.Unlock())
+				require.NoError(t, own.Wait().Err)
+				defer freeze(b)()
+				time.Sleep(2 * knownLease)
+				err := waitsForKey["lock"](ctx, b.Manager, redislock.WithWaitTimeout(time.Second))
+				require.Equal(t, c.isBusy, errors.As(err, new(*redislock.HeldError)), err)
 			})
 		})
 	}
