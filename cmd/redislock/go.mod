@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270103072137-36449f0c6a88
+	github.com/redislock/redislock v0.0.0-20270103142712-c5dbd90a9d71
 	github.com/redislock/redislock/ui v0.0.0-20270103072138-ec24216b0493
 )
 
