@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270103142712-c5dbd90a9d71
-	github.com/redislock/redislock/ui v0.0.0-20270103072138-ec24216b0493
+	github.com/redislock/redislock/ui v0.0.0-20270103143451-e6b41c6789ba
 )
 
 require (
