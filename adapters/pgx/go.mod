@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270103142712-c5dbd90a9d71
+	github.com/redislock/redislock v0.0.0-20270103161830-85d6351f2d6c
 )
 
 require (
