@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270103161830-85d6351f2d6c
-	github.com/redislock/redislock/ui v0.0.0-20270103143451-e6b41c6789ba
+	github.com/redislock/redislock/ui v0.0.0-20270103162010-4db45182fc7d
 )
 
 require (
