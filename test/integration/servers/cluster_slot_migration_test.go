@@ -138,9 +138,11 @@ func TestClusterCallsDuringSlotMigration(t *testing.T) {
 	m := harness.NewManager(t, c.Client(refused.onNodes))
 	slot := slotOf(t, client, "{slot}")
 	to := harness.OtherMaster(t, c, slot)
-	l := harness.Acquire(t, m, "{slot}held", 10*time.Second)
+	l := harness.Acquire(t, m, "{slot}held", 30*time.Second)
 	waiting := m.Lock(ctx, "{slot}held", time.Minute)
 	harness.AwaitWaiters(t, client, "{slot}held", 1)
+	description := protocol.DescriptionOf("{slot}held", "")
+	harness.Eventually(t, "the long hold is described", func() bool { return client.Exists(ctx, description).Val() == 1 })
 	noted := harness.Acquire(t, m, "{slot}noted", time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 	harness.Eventually(t, "the note is there to be removed", func() bool { return client.Del(ctx, protocol.AboutOf("{slot}noted")).Val() == 1 })
 
@@ -161,12 +163,21 @@ func TestClusterCallsDuringSlotMigration(t *testing.T) {
 	require.NoError(t, harness.Receive(t, unlocked))
 	harness.Serve(t, free)
 	harness.Serve(t, waiting)
-	harness.Eventually(t, "the note is written", func() bool {
-		info, err := m.Inspect(ctx, "{slot}noted")
-		return err == nil && info.Holders[0].Note["job"] == "42"
+	harness.Eventually(t, "the note is written again", func() bool {
+		return client.Exists(ctx, protocol.AboutOf("{slot}noted")).Val() == 1
 	})
+	info, err := m.Inspect(ctx, "{slot}noted")
+	require.NoError(t, err)
+	require.Equal(t, "42", info.Holders[0].Note["job"])
 	require.NoError(t, noted.Unlock())
-	require.NoError(t, client.Del(ctx, protocol.AboutOf("{slot}noted")).Err()) // it would end with the lease
+
+	// The description can outlast the hold: Redis refuses its erasure during the move, or the retry of a refused write
+	// lands between the erasure and the release. It then has to expire at most a minute after the lease.
+	left, err = client.PTTL(ctx, description).Result()
+	require.NoError(t, err)
+	require.NotEqualValues(t, -1, left, "the description never expires")
+	require.LessOrEqual(t, left, 3*time.Minute)
+	require.NoError(t, client.Del(ctx, description).Err())
 	clean(t, c, client)
 }
 
