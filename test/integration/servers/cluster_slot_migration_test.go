@@ -143,6 +143,14 @@ func TestClusterCallsDuringSlotMigration(t *testing.T) {
 	harness.AwaitWaiters(t, client, "{slot}held", 1)
 	description := protocol.DescriptionOf("{slot}held", "")
 	harness.Eventually(t, "the long hold is described", func() bool { return client.Exists(ctx, description).Val() == 1 })
+	requireDescriptionExpires := func(lease time.Duration) {
+		t.Helper()
+		left, err := client.PTTL(ctx, description).Result()
+		require.NoError(t, err)
+		require.NotEqualValues(t, -1, left, "the description never expires")
+		require.LessOrEqual(t, left, lease+time.Minute)
+	}
+	requireDescriptionExpires(30 * time.Second)
 	noted := harness.Acquire(t, m, "{slot}noted", time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 	harness.Eventually(t, "the note is there to be removed", func() bool { return client.Del(ctx, protocol.AboutOf("{slot}noted")).Val() == 1 })
 
@@ -173,10 +181,7 @@ func TestClusterCallsDuringSlotMigration(t *testing.T) {
 
 	// The description can outlast the hold: Redis refuses its erasure during the move, or the retry of a refused write
 	// lands between the erasure and the release. It then has to expire at most a minute after the lease.
-	left, err = client.PTTL(ctx, description).Result()
-	require.NoError(t, err)
-	require.NotEqualValues(t, -1, left, "the description never expires")
-	require.LessOrEqual(t, left, 3*time.Minute)
+	requireDescriptionExpires(2 * time.Minute)
 	require.NoError(t, client.Del(ctx, description).Err())
 	clean(t, c, client)
 }
