@@ -23,7 +23,7 @@ var (
 	//   - [WithRestartGuard] is holding new locks back.
 	//   - [LockManager.LockAll] kept losing keys while it waited for others.
 	//
-	// A wait also times out if Redis is silent. Only a [*HeldError] says that the key was taken when it was last seen.
+	// A wait also times out if Redis is silent. Only a [*HeldError] says that the key was found taken, perhaps a while ago.
 	ErrNotAcquired error = errNotAcquired
 
 	// ErrNotHeld means that [Lock.Unlock] or [Lock.Extend] was called on a lock that was never acquired, was already
