@@ -25,7 +25,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20270103161830-85d6351f2d6c
+	github.com/redislock/redislock v0.0.0-20270104013458-048197998302
 	github.com/yuin/gopher-lua v1.1.1
 	go.uber.org/goleak v1.3.0
 )

@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270103161830-85d6351f2d6c
+	github.com/redislock/redislock v0.0.0-20270104013458-048197998302
 	github.com/redislock/redislock/ui v0.0.0-20270103162010-4db45182fc7d
 )
 
