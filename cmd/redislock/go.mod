@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104013458-048197998302
-	github.com/redislock/redislock/ui v0.0.0-20270103162010-4db45182fc7d
+	github.com/redislock/redislock/ui v0.0.0-20270104013501-cbeb89118724
 )
 
 require (
