@@ -13,6 +13,12 @@ import (
 // Convert asks Redis to change the mode of a lease.
 func (be *Backend) Convert(c *lock.Conversion) {
 	t, to := ticketOf(c.Lease), c.To
+	if to != nil && t.HasHandoverCallInFlight() {
+		// A local handover has taken writers out of the queue, and they are not back yet. A downgrade would now let in the
+		// readers that came after them (G20).
+		localHandoverOf(t.Group).downgrade = c
+		return
+	}
 	ask := protocol.Convert{
 		Keys: t.line.scriptKeys(), Value: t.Value, Kind: t.KindText(), To: c.Value, Grants: t.line.slot.grants, TTL: c.Renews,
 	}

@@ -19,8 +19,8 @@ import (
 //     up the cause (see ExplainLoss).
 //   - Waiters are taken only from the head of the queue. Their tokens are drawn in the same step, and given out in
 //     order.
-//   - Only the last member releases the key, and not while a request is in flight. So members that are put back into
-//     the queue have their old places before anybody else gets the key.
+//   - Only the last member releases or downgrades the key, and not while a request is in flight. So members that are put
+//     back into the queue have their old places before anybody else gets the key.
 //   - No member waits for long in the group, where other processes cannot see it. Only waiters that will get the lock
 //     soon are taken out of the queue, and if one keeps the lock for a while, the others are put back.
 type localHandover struct {
@@ -37,6 +37,8 @@ type localHandover struct {
 	phase          handoverPhase
 	call           handoverCall
 	queueLossCount int // the value of queueLosses when the call in flight was sent
+
+	downgrade *lock.Conversion // waits for the call in flight; nil if none does
 
 	fromOtherManager bool // the key came from another manager
 }

@@ -138,6 +138,10 @@ func (be *Backend) onHandoverReply(r *handoverRequest, reply protocol.LocalHando
 		be.sendNextRequests(ln, false, now)
 	}
 	be.settleLease(r, reply, err, now)
+	if c := h.downgrade; c != nil {
+		h.downgrade = nil
+		be.Convert(c)
+	}
 	if ln != nil {
 		be.dropIfIdle(ln, now)
 	}
@@ -183,7 +187,7 @@ func (be *Backend) settlePlaces(r *handoverRequest, reply protocol.LocalHandover
 func (be *Backend) settleLease(r *handoverRequest, reply protocol.LocalHandoverReply, err error, now time.Time) {
 	g, sent := r.group, r.call.Sent()
 	switch h, t := localHandoverOf(g), ticketOf(g.Lease); {
-	case t.State() != lock.Held, t.WasConverted(): // the reply is about an owner value that is no longer held
+	case t.State() != lock.Held, t.WasConverted(): // the reply is about an owner value that is given up, or is about to be
 		be.dissolve(g)
 	case err != nil, reply.Late: // the call was given up, so no call is relied on to put the members back
 		h.phase = handoverDenied

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -181,4 +182,53 @@ func TestLocalHandoverKeepsTheOrderDuringARecheck(t *testing.T) {
 			require.IsIncreasing(t, order, at)
 		})
 	}
+}
+
+// The holder downgrades while the writers behind it are out of the queue, or are being taken out. A reader that came after
+// them must not be let in (G20).
+func TestDowngradeLetsNoReaderOvertakeLocalWaiters(t *testing.T) {
+	for name, takenOut := range map[string]bool{"being taken out": false, "taken out": true} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				holder, writers := b.Queue(t, 4)
+				reader := b.Another(t).Manager.RLock(ctx, "key", time.Minute)
+				synctest.Wait()
+				b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+					if harness.IsScript(cmds[0], "local_handover.lua") {
+						time.Sleep(time.Millisecond)
+						defer time.Sleep(2 * time.Millisecond)
+					}
+					return next(ctx, cmds)
+				}))
+				require.NoError(t, holder.Unlock())
+				require.NoError(t, writers[0].Wait().Err)
+				for harness.Waiters(t, b.Client, "key") > 1 {
+					time.Sleep(time.Millisecond)
+				}
+				if takenOut {
+					time.Sleep(3 * time.Millisecond)
+				}
+				require.NoError(t, writers[0].Downgrade(ctx))
+				time.Sleep(time.Second)
+				harness.RequireWaiting(t, reader)
+				harness.RequireServedInOrder(t, append(writers, reader))
+			})
+		})
+	}
+}
+
+// A downgrade waits for the request that puts the writers back, but not for that request's connection.
+func TestDowngradeBehindASilentHandoverRequest(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		writers := b.LocalHandover(t)
+		reader := b.Another(t).Manager.RLock(ctx, "key", time.Minute)
+		synctest.Wait()
+		digest := protocol.DigestOf("local_handover.lua")
+		b.Swallows.Store(&digest)
+		harness.RequireTakesAtMost(t, time.Second, func() { require.NoError(t, writers[0].Downgrade(ctx)) })
+		require.Nil(t, b.Swallows.Load())
+		synctest.Wait()
+		harness.RequireWaiting(t, reader)
+		harness.RequireServedInOrder(t, append(writers, reader))
+	})
 }
