@@ -68,8 +68,9 @@ func (l *Lease) setShare(share *mode.Sharing) {
 	}
 }
 
+// conversion returns the latest change of mode, or nil. For a member of a group, that is the change of the group's lease.
 func (l *Lease) conversion() *Conversion {
-	if c := l.changedOptionsOrNil(); c != nil {
+	if c := l.InRedis().changedOptionsOrNil(); c != nil {
 		return c.conversion
 	}
 	return nil

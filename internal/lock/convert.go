@@ -35,9 +35,9 @@ func (l *Lock) convert(ctx context.Context, to *mode.Sharing) error {
 	table.Mu.Lock()
 	// An earlier caller has given up on a conversion that is still in flight. That must not make this call fail, so it
 	// waits for the reply, and for the conversion with which End may undo an upgrade.
-	for lease := l.InRedis(); lease.IsConverting() && !isAnswerWanted(lease.conversion().answer); {
+	for l.IsConverting() && !isAnswerWanted(l.conversion().answer) {
 		ended := make(chan error, 1)
-		lease.conversion().next = append(lease.conversion().next, ended)
+		l.conversion().next = append(l.conversion().next, ended)
 		table.Mu.UnlockAndRun()
 		if err := l.awaitAnswerUntil(ctx, ended, limit); err != nil {
 			return err
@@ -70,7 +70,7 @@ func (l *Lock) checkConversion(to *mode.Sharing) error {
 		return errs.Invalid("WithReplicas: no replica would have confirmed that the lock is a writer's")
 	case isUpgrade && table.Opts.Guard > 0:
 		return errs.Invalid("WithRestartGuard: the writer could work beside a reader that Redis has forgotten")
-	case l.InRedis().IsConverting():
+	case l.IsConverting():
 		return errs.Invalid("another call is changing the lock's mode")
 	case l.Share() == to, !l.hasOtherLocks():
 		return nil

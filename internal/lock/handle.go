@@ -22,7 +22,7 @@ func (l *Lock) Handle() string {
 		return ""
 	case l.callerUnlocked || (l.state != Held && !l.Detached):
 		return ""
-	case l.HasChosenValue() || l.InRedis().IsConverting(): // another lock may have the owner value, or it is about to change
+	case l.HasChosenValue() || l.IsConverting(): // another lock may have the owner value, or it is about to change
 		return ""
 	}
 	l.reserveValue() // otherwise the next local holder could reuse the value, and lose the key to the handle's user
@@ -49,7 +49,7 @@ func (l *Lock) Detach() error {
 		err = l.notHeld()
 	case l.hasOtherLocks():
 		err = errs.Invalid("the lock has been re-entered: see WithReentry")
-	case l.InRedis().IsConverting():
+	case l.IsConverting():
 		err = errs.Invalid("another call is changing the lock's mode")
 	default:
 		l.InRedis().detach()

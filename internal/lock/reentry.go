@@ -62,7 +62,7 @@ func (l *Lock) canShareWith(outer *Lock) bool {
 	if outer.IsShared() && !l.IsShared() { // other readers may hold the key too
 		return false
 	}
-	return !outer.InRedis().IsConverting() && outer.Mode() != mode.Permits && !outer.HasChosenValue()
+	return !outer.IsConverting() && outer.Mode() != mode.Permits && !outer.HasChosenValue()
 }
 
 // reentryRefusal returns the error for a call that would wait for outer, which its own session holds. The error

@@ -221,7 +221,7 @@ func (nt *Notifier) findBrokenHolder(b protocol.Broken) *lock.Lease {
 		held = nt.HeldOn(string(b.Key))
 	}
 	for l := range held {
-		if isAbout(b, l) || l.InRedis().IsConvertingTo(b.Value) {
+		if isAbout(b, l) || l.IsConvertingTo(b.Value) {
 			return l.InRedis()
 		}
 	}

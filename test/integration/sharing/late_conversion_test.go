@@ -281,3 +281,30 @@ func TestFirstModeChangeGetsPastASilentConnectionInTime(t *testing.T) {
 		require.NoError(t, l.Unlock())
 	})
 }
+
+// The last reader of a group converts the group's lease. Its manager subscribes anew meanwhile, and asks Redis for the old
+// owner value, which the conversion has replaced.
+func TestGroupedReaderKeepsItsLockIfACheckOvertakesItsUpgrade(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		readers := b.ReadTogether(t)
+		require.NoError(t, readers[0].Unlock())
+		harness.ListenForNotices(t, b.Manager)
+		require.NoError(t, readers[1].TryUpgrade(ctx)) // so that Redis has the script
+		require.NoError(t, readers[1].Downgrade(ctx))
+		var checks atomic.Int32
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			err := next(ctx, cmds)
+			if harness.IsScript(cmds[0], "check.lua") {
+				checks.Add(1)
+			} else if harness.IsScript(cmds[0], "convert.lua") && checks.Load() == 0 {
+				b.Cut()
+				time.Sleep(200 * time.Millisecond)
+			}
+			return err
+		}))
+		require.NoError(t, readers[1].TryUpgrade(ctx))
+		require.NotZero(t, checks.Load())
+		time.Sleep(time.Second)
+		require.NoError(t, readers[1].Unlock())
+	})
+}
