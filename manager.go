@@ -108,7 +108,9 @@ func (m *LockManager) Prefix() string { return m.manager.Opts.Prefix }
 
 // Lock starts to acquire the key and returns at once; [Lock.Wait] returns the outcome. [LockManager.Acquire] combines the
 // two. Callers in all processes get the lock in the order in which Redis received their requests. A caller whose turn has
-// not come when ctx ends leaves the queue. Once acquired, the lock lasts for ttl, even if ctx ends.
+// not come when ctx ends leaves the queue. Once acquired, the lock lasts for ttl, even if ctx ends. If a waiter learns
+// late of its turn, the manager makes up for that afterwards: see
+// https://github.com/redislock/redislock/blob/main/docs/calls.md#choosing-a-ttl, also for the exceptions.
 //
 // The key in Redis is the manager's prefix followed by key. It must not begin with "redislock:", and has at most 1 MiB.
 // ttl must be at least 1 ms and is truncated to whole milliseconds.
@@ -159,8 +161,8 @@ var _ Doer = (*LockManager)(nil)
 
 // Do runs fn while holding the lock: it acquires the key as [LockManager.Lock] does, runs fn, and releases the lock. fn
 // receives a context from [Lock.Context], which is cancelled as soon as the lock is lost, with [Lock.Err] as the cause;
-// fn should then stop. Without [WithAutoRenew], that happens at most one ttl after the acquisition. fn can get the lock
-// and its fencing token with [FromContext].
+// fn should then stop. Without [WithAutoRenew], that happens at most one ttl after fn begins, also if the manager has
+// made up for a late turn. fn can get the lock and its fencing token with [FromContext].
 //
 // When you serve requests, pass a [WithWaitTimeout] well below your caller's patience: see
 // https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys. If you nest locks, see [WithDeadlockTimeout].

@@ -64,8 +64,9 @@ const (
 	// EventFailed means that the call ended without the lock, for the reason in [Event.Err].
 	EventFailed
 
-	// EventExtended means that [WithAutoRenew] or [Lock.Extend] extended the lease. If [Event.Err] is set, the extension
-	// failed, but the lock is still held until its lease ends.
+	// EventExtended means that [WithAutoRenew] or [Lock.Extend] extended the lease, or that the manager made up for a late
+	// turn (see [LockManager.Lock]). If [Event.Err] is set, the extension failed, but the lock is still held until its lease
+	// ends.
 	EventExtended
 
 	// EventReleased means that [Lock.Unlock] or [Lock.Release] was called while the lock was held.

@@ -111,8 +111,8 @@ type Conversion struct {
 	Value  string        // the owner value after the conversion
 	answer chan error
 
-	// Renews is the TTL to which the conversion extends an auto-renewed lease, or 0. Renewals in flight name the old
-	// owner value, so without this extension a series of conversions could make every renewal fail.
+	// Renews is the TTL to which the conversion extends a lease that wants a renewal, or 0. Renewals in flight name the
+	// old owner value, so without this extension a series of conversions could make every renewal fail.
 	Renews time.Duration
 
 	// The rest is guarded by the manager's mutex.

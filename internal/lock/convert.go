@@ -100,7 +100,7 @@ func (l *Lock) changer() Changer {
 // beginConversion requests another mode from the backend, which must be a Changer.
 func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
 	c := &Conversion{Lease: l, To: to, Value: secret.Value(l.table.ID, l.Seq), answer: make(chan error, 1)}
-	if l.renews && l.renewal != nil && !l.renewal.capped {
+	if l.wantsRenewal() {
 		c.Renews = l.renewalTTL(time.Now())
 	}
 	l.ensureChanges().conversion = c

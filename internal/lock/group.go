@@ -219,11 +219,11 @@ func (l *Lease) hasOtherLocks() bool {
 }
 
 // renewalEnd returns until when renewals of a reader group's lease apply to a member: the latest MaxHold of the member
-// and of its session's locks in the group. It returns 0 if none of them has WithAutoRenew.
+// and of its session's locks in the group, or the end of the group's top-up. It returns 0 if there is neither.
 //
 // A session may have very many readers. So if the member's own MaxHold ends later than enough, that end is returned.
 func (g *Group) renewalEnd(member *Lease, enough time.Duration) time.Duration {
-	end := member.renewedUntil()
+	end := max(member.renewedUntil(), g.Lease.topUpEnd())
 	if end > enough || !member.InSession() {
 		return end
 	}

@@ -27,7 +27,7 @@ func (l *Lease) longestNeeded(now time.Time) time.Duration {
 // TrustedRemaining takes the remaining time that Redis reported at some moment after sent, and returns how much of it
 // may count towards ValidUntil. It records whether the lease is inflated.
 func (l *Lease) TrustedRemaining(remaining time.Duration, sent, now time.Time) time.Duration {
-	if l.renewal == nil {
+	if l.renewal == nil || l.renewal.isTopUp {
 		return l.table.Opts.WithinGuard(remaining)
 	}
 	if remaining-minInflation > l.longestNeeded(now) {

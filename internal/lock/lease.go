@@ -115,7 +115,7 @@ type Lease struct {
 	releaseErr  error          // the outcome of the release; constant once releaseDone is done
 	deadline    time.Duration  // when a brief wait ends; in a timetable, when the loss is due or Unlock or TryLock times out
 
-	renewal *renewal // nil without WithAutoRenew, and before the grant
+	renewal *renewal // nil without WithAutoRenew or a top-up, and before the grant
 	Group   *Group   // nil unless several locks share one lease
 	extra   *extras  // nil until needed
 }
@@ -174,6 +174,7 @@ type extras struct {
 	changedOptions   *changedOptions // nil while the parsed options are still accurate
 	longestExtension time.Duration   // the longest requested extension, if it exceeds the TTL
 	inflatedUntil    time.Duration   // when a lease prolonged by a server clock step ends, or 0: see inflation.go
+	topUpEnd         time.Duration   // one TTL after a late turn was learned, or 0: see topup.go
 }
 
 // readExtras returns a copy of the lease's extras, for reading.

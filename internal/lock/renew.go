@@ -10,13 +10,14 @@ import (
 // This file renews the leases with WithAutoRenew. Renewals that are due at about the same time are sent together.
 //
 // Invariant: a lease is in Table.renewals, or its renewal is in flight, from Hold until it is no longer held or reaches
-// its MaxHold.
+// its MaxHold. Other leases are there only for a top-up: see topup.go.
 
-// A renewal is the extra state of a lease with WithAutoRenew.
+// A renewal is the extra state of a lease with WithAutoRenew, or with a top-up.
 type renewal struct {
-	ttl    time.Duration // the TTL of each renewal; the first TTL may have been longer
-	end    time.Duration // when MaxHold is reached: see Table.offset
-	capped bool          // the lease was renewed up to end
+	ttl     time.Duration // the TTL of each renewal; the first TTL may have been longer
+	end     time.Duration // when MaxHold, or the end of the top-up, is reached: see Table.offset
+	capped  bool          // the lease was renewed up to its MaxHold
+	isTopUp bool
 }
 
 // newRenewal returns the renewal state for a hold that begins now.
@@ -67,13 +68,28 @@ func (l *Lease) scheduleRenewalIn(wait time.Duration, now time.Time) {
 
 // renewalEnded schedules the next renewal after the previous one was answered or has failed.
 func (l *Lease) renewalEnded(now time.Time) {
-	if l.state != Held || !l.renews {
+	if l.state != Held {
 		return
 	}
-	l.renewal.capped = l.table.offset(l.ValidUntil) >= l.renewal.end-l.table.Drift(l.renewal.ttl)-time.Millisecond
-	if !l.renewal.capped {
+	if l.renews {
+		l.renewal.capped = l.isRenewedUpTo(l.renewal.end, l.renewal.ttl)
+	}
+	if l.wantsRenewal() {
 		l.scheduleRenewal(now)
 	}
+}
+
+// isRenewedUpTo reports whether the lease lasts as long as a renewal by ttl that is limited to end can make it.
+func (l *Lease) isRenewedUpTo(end, ttl time.Duration) bool {
+	return l.table.offset(l.ValidUntil) >= end-l.table.Drift(ttl)-time.Millisecond
+}
+
+// wantsRenewal reports whether a held lease is still to be renewed, or topped up.
+func (l *Lease) wantsRenewal() bool {
+	if l.renews {
+		return !l.renewal.capped
+	}
+	return l.needsTopUp()
 }
 
 func (l *Lease) stopRenewing() {
@@ -114,9 +130,11 @@ func (g *Group) renewForReentries(now time.Time) {
 	}
 	if l := g.renewedFor; l != nil {
 		shared.renews, shared.renewal = true, shared.table.newRenewal(l.Options, l.Began)
+		shared.renewal.end = max(shared.renewal.end, shared.topUpEnd()) // these renewals replace the top-up
 		shared.scheduleRenewalIn(min(l.Options.ttl, shared.untilMargin(now))/RenewalsPerTTL, now)
 	} else {
 		shared.stopRenewing()
+		shared.scheduleTopUp(now)
 	}
 }
 

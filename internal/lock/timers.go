@@ -35,7 +35,7 @@ func (table *Table) sendRenewals() {
 		}
 		l.LoseIfExpired(now) // first, so that the log can say how overdue the renewal is
 		table.renewals.remove(l)
-		if l.state == Held {
+		if l.state == Held && (l.renews || l.needsTopUp()) {
 			l.Driver.Extend(Extension{IsRenewal: true})
 		}
 	}
