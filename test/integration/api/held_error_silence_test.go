@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -72,6 +73,9 @@ func TestSilentRedisIsNotCalledABusyKey(t *testing.T) {
 						require.ErrorIs(t, err, redislock.ErrNotAcquired)
 						require.NotErrorIs(t, err, context.DeadlineExceeded)
 						require.NotErrorAs(t, err, new(*redislock.HeldError))
+						if kind != "several keys" { // which asks for no holder
+							require.ErrorContains(t, err, "no answer from Redis")
+						}
 					})
 				})
 			}
@@ -161,6 +165,56 @@ func TestCallThatFoundTheKeyTakenKeepsItsHeldError(t *testing.T) {
 				require.NoError(t, b.Client.Set(ctx, "key", "another program", knownLease).Err())
 				time.AfterFunc(time.Second, func() { b.Frozen.Store(true) })
 				require.ErrorAs(t, call(ctx, b.Manager, redislock.WithWaitTimeout(10*time.Second)), new(*redislock.HeldError))
+			})
+		})
+	}
+}
+
+// The call's own request hangs, so only the lookup shows that the key has a new holder.
+func TestAnsweredLookupOutweighsAnEndedLease(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		other := b.Another(t).Manager
+		harness.Acquire(t, other, "key", knownLease)
+		b.Manager.Lock(ctx, "key", knownLease)
+		time.Sleep(100 * time.Millisecond)
+		require.NoError(t, b.Client.Set(ctx, "key", "another program", time.Hour).Err())
+		over := make(chan struct{})
+		defer close(over)
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if slices.ContainsFunc(cmds, harness.IsAcquire) {
+				<-over
+			}
+			return next(ctx, cmds)
+		}))
+		time.Sleep(2 * knownLease)
+		err := waitsForKey["lock"](ctx, b.Manager, redislock.WithWaitTimeout(time.Second))
+		var held *redislock.HeldError
+		require.ErrorAs(t, err, &held)
+		require.Len(t, held.Info.Holders, 1)
+		require.True(t, held.Info.Holders[0].Foreign)
+	})
+}
+
+// A polling manager refuses a try for the sake of its own waiter, whatever Redis would say. Such a try was not left
+// unanswered, so it is no sign of a silent Redis.
+func TestTryBehindAnOwnWaiterKeepsItsHeldError(t *testing.T) {
+	for name, call := range map[string]func(*redislock.LockManager) error{
+		"TryLock": func(m *redislock.LockManager) error {
+			_, err := m.TryLock(ctx, "key", knownLease)
+			return err
+		},
+		"the first attempt for several keys": func(m *redislock.LockManager) error {
+			return waitsForKey["several keys"](ctx, m, redislock.WithWaitTimeout(6*time.Second))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			polling := &harness.Bubble{Own: []redislock.Option{redislock.WithPolling(50 * time.Millisecond)}}
+			harness.InBubbleOf(t, polling, func(t *testing.T, b *harness.Bubble) {
+				defer freezeBehindHolder(t, b, b.Another(t).Manager, knownLease)()
+				time.Sleep(2 * knownLease)
+				err := call(b.Manager)
+				require.ErrorIs(t, err, redislock.ErrNotAcquired)
+				require.ErrorAs(t, err, new(*redislock.HeldError))
 			})
 		})
 	}

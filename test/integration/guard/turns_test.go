@@ -310,6 +310,20 @@ func TestLateTurnLeavesTimeToReleaseManyKeys(t *testing.T) {
 	})
 }
 
+func TestLateTurnOfManyKeysDoesNotWaitForSlowReleases(t *testing.T) {
+	harness.SkipIfShort(t)
+	onSite(t, func(t *testing.T, s *site) {
+		call, early := manyKeys(1001)
+		harness.Acquire(t, s.Manager, "second", maxTTL)
+		over, err := s.lateTurn(ctx, call, distance{replica: 10 * time.Millisecond, release: 2 * extraWait})
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.Greater(t, over, extraWait, "the call had no overtime")
+		require.LessOrEqual(t, over, 2*extraWait)
+		require.True(t, slices.ContainsFunc(early, s.Server.Exists), "the releases were not slow")
+		time.Sleep(10 * time.Second) // for the releases, which Close would not have the time for
+	})
+}
+
 func TestLateTurnOfAThousandKeysFailsInTime(t *testing.T) {
 	harness.SkipIfShort(t)
 	onSite(t, func(t *testing.T, s *site) {
