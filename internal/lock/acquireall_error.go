@@ -12,31 +12,31 @@ import (
 
 // A shortfall is the key at which a multi-key call has given up.
 type shortfall struct {
-	missing int // the index of the key
-	reason  error
+	missing int   // the index of the key
+	reason  error // why the call gave up
 	tried   error // if the call was waiting for the key: why the request before that wait had failed
 }
 
-// explain returns the index of the key that the call's error names, and its reason.
-func (mk *multiKey) explain(s *shortfall) (missing int, reason error) {
+// explain returns the index of the key that the call's error names, and that error.
+func (mk *multiKey) explain(s *shortfall) (missing int, callErr error) {
 	if over := mk.overtime; over != nil {
 		return over.missing, cancelReason{over.reason}.with(mk.whyMissing(over.part, s.tried))
 	}
 	if mk.ctx.Err() == nil {
 		return s.missing, s.reason
 	}
-	var last, refusal error
+	var redisFailure, heldErr error
 	if s.missing < len(mk.locks) {
-		last, refusal = mk.whyMissing(mk.locks[s.missing], s.tried)
+		redisFailure, heldErr = mk.whyMissing(mk.locks[s.missing], s.tried)
 	}
-	return s.missing, mk.cancelCause(last, refusal)
+	return s.missing, mk.cancelCause(redisFailure, heldErr)
 }
 
-// whyMissing returns why part p has not got its key: the latest failure in Redis, and the refusal, which has the
-// HeldError. Either may be nil.
-func (mk *multiKey) whyMissing(p *Lock, tried error) (last, refusal error) {
-	unanswered := errors.Is(tried, errs.ErrNoAnswer) || errors.Is(tried, os.ErrDeadlineExceeded)
-	switch unconfirmed := unconfirmedCause(tried); {
+// whyMissing returns why part p has not got its key: the latest failure in Redis, and the error that has the
+// HeldError. Either may be nil. errBeforeWait is why the request before p's wait had failed, if p has waited.
+func (mk *multiKey) whyMissing(p *Lock, errBeforeWait error) (redisFailure, heldErr error) {
+	unanswered := errors.Is(errBeforeWait, errs.ErrNoAnswer) || errors.Is(errBeforeWait, os.ErrDeadlineExceeded)
+	switch unconfirmed := unconfirmedCause(errBeforeWait); {
 	case unanswered && mk.hasTimedOut() && p.KnowsOnlyEndedLease(): // as with one key whose holder's lookup fails
 		return p.Failure(), nil
 	case p.Failure() != nil, p.hasFoundKeyTaken(): // the wait has learned more than the try before it
@@ -66,24 +66,24 @@ func unconfirmedCause(err error) error {
 	return nil
 }
 
-// cancelCause returns why the acquisition was cancelled, joined with last, the latest failure in Redis, if any.
-// As with a single key, it has the HeldError of the awaited part's refusal unless Unlock or Close has ended the wait.
-func (mk *multiKey) cancelCause(last, refusal error) error {
+// cancelCause returns why the acquisition was cancelled, joined with redisFailure, if any.
+// As with a single key, it has the HeldError within heldErr unless Unlock or Close has ended the wait.
+func (mk *multiKey) cancelCause(redisFailure, heldErr error) error {
 	own, ok := context.Cause(mk.ctx).(cancelReason)
 	if !ok {
-		return errs.WithDetails(errs.FromContext(mk.ctx, last), refusal)
+		return errs.WithDetails(errs.FromContext(mk.ctx, redisFailure), heldErr)
 	}
-	return own.with(last, refusal)
+	return own.with(redisFailure, heldErr)
 }
 
 // with adds the details that cancelCause describes.
-func (r cancelReason) with(last, refusal error) error {
-	reason := r.error
-	if last != nil {
-		reason = errs.Causes(reason, last)
+func (r cancelReason) with(redisFailure, heldErr error) error {
+	callErr := r.error
+	if redisFailure != nil {
+		callErr = errs.Causes(callErr, redisFailure)
 	}
 	if errors.Is(r.error, errs.ErrNotAcquired) {
-		return errs.WithDetails(reason, refusal)
+		return errs.WithDetails(callErr, heldErr)
 	}
-	return reason
+	return callErr
 }
