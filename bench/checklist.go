@@ -113,7 +113,7 @@ var checklistFigures = []headlineFigure{
 	{readmeService, waitFigure("hot", 50), "hot key, median, ms", 1000},
 	{readmeService, waitFigure("free", 50), "free key, median, ms", 1000},
 	{readmeService, "server-us/pair", "master's CPU per lock, µs", 1},
-	{"contended/16x1@2.3ms", "pairs/s", "one key, 16 managers: locks per second", 1},
+	{"contended/16x1@2.3ms", "pairs/s", "+ 2.3 ms, one key, 16 managers: locks per second", 1},
 	{"contended/16x1@2.3ms", "acquire-p99-us", "their wait, 99th percentile, ms", 1000},
 	{"uncontended/16@2.3ms", "pairs/s", "16 goroutines, a key each: locks per second", 1},
 	{"uncontended/64@2.3ms", "pairs/s", "64 goroutines", 1},

@@ -141,7 +141,7 @@ func (c chart) top() (top float64) {
 	return top
 }
 
-// Plot draws the bars, each with its range, and its label on top.
+// Plot draws the bars, each with its label on top, and its range beside the label.
 func (c chart) Plot(canvas draw.Canvas, p *plot.Plot) {
 	x, y := p.Transforms(&canvas)
 	style := p.X.Tick.Label
@@ -158,11 +158,12 @@ func (c chart) Plot(canvas draw.Canvas, p *plot.Plot) {
 				{X: x(left + 0.05*width), Y: foot}, {X: x(left + 0.05*width), Y: head},
 				{X: x(left + 0.95*width), Y: head}, {X: x(left + 0.95*width), Y: foot},
 			})
-			middle, top := x(left+width/2), y(math.Max(b.top(g), p.Y.Min))
+			label := vg.Point{X: x(left + width/2), Y: head + 2}
 			if b.ranges != nil {
-				drawRange(canvas, middle, y(math.Max(b.ranges[g].least, p.Y.Min)), top)
+				label.X = x(left + 0.41*width)
+				drawRange(canvas, x(left+0.87*width), y(math.Max(b.ranges[g].least, p.Y.Min)), y(math.Max(b.top(g), p.Y.Min)))
 			}
-			canvas.FillText(style, vg.Point{X: middle, Y: top + 2}, b.labels[g])
+			canvas.FillText(style, label, b.labels[g])
 		}
 	}
 	if c.line != 0 {
@@ -173,7 +174,7 @@ func (c chart) Plot(canvas draw.Canvas, p *plot.Plot) {
 
 // drawRange draws a vertical line with a cap at each end.
 func drawRange(canvas draw.Canvas, x, low, high vg.Length) {
-	const halfCap = 3
+	const halfCap = 1.5
 	line := draw.LineStyle{Color: color.Black, Width: 1}
 	canvas.StrokeLine2(line, x, low, x, high)
 	canvas.StrokeLine2(line, x-halfCap, low, x+halfCap, low)

@@ -67,7 +67,7 @@ func (d *document) method(r *results) {
 	}
 	readme := ""
 	if n := d.samples.roundCount(readmeService); n > rounds {
-		readme = fmt.Sprintf(" The README's table has %d.", n)
+		readme = fmt.Sprintf(" The README's table has %d rounds.", n)
 	}
 	d.text("%s %s Figures are medians of up to %d interleaved rounds of %s; those of a service are %d times as long. "+
 		"Faults, overload and other long scenarios have one round by default.%s", r.course(), r.setup(), rounds, r.Span, serviceSpans, readme)
@@ -123,7 +123,7 @@ func (d *document) table(head []string, rows [][]string) {
 	}
 	d.WriteByte('\n')
 	if strings.Contains(strings.Join(slices.Concat(rows...), ""), saturationMark) {
-		d.text("%s Saturated: in some rounds, the machine could not carry the load.", saturationMark)
+		d.text("%s In some rounds, %s.", saturationMark, saturation)
 	}
 }
 

@@ -227,7 +227,7 @@ func TestReadmeShowsTheRangeOverTheRounds(t *testing.T) {
 	require.Contains(t, r.readme(), "| redislock | 99 | 3 |\n| redislock, WithRestartGuard | 120 (9.00–3,000) | – |\n")
 	require.Contains(t, r.readme(), "| redislock, guard and WithReplicas | – | – |\n| SET NX and WAIT | – | – |\n\n")
 	require.Contains(t, r.checklist(), "| 1,000 requests a second, + 2.3 ms: hot key, 99th percentile, ms | 99 | 120 | 1,980 | – | 990 | – | – | – |\n")
-	require.Regexp(t, `up to 2 interleaved rounds .* The README's table has 3\.`, r.summary())
+	require.Regexp(t, `up to 2 interleaved rounds .* The README's table has 3 rounds\.`, r.summary())
 
 	c := r.Samples.serviceChart()
 	require.Equal(t, summary{120, 9, 3000, 3}, c.bars[1].ranges[0])
@@ -355,7 +355,7 @@ func TestFailureAndSaturationAreShownForEveryLibrary(t *testing.T) {
 	} {
 		require.Contains(t, r.summary(), text)
 	}
-	require.Contains(t, r.report(), "- managers/1000, redislock: the machine was saturated")
+	require.Contains(t, r.report(), "- managers/1000, redislock: the median wait for a free key exceeded its round trips by over 2.5 ms")
 	require.Contains(t, r.report(), "16 goroutines: 1.2 times the best peer | failed |  |  | **no** |")
 	require.Regexp(t, `failed +failed +saturated\n`, r.figures())
 }
@@ -379,7 +379,7 @@ func TestOneSaturatedRoundMarksItsCellsInEveryTable(t *testing.T) {
 	add(2, 9000)
 	for _, page := range pages() {
 		require.Regexp(t, `\| (84|84 \(84–84\)|84,000 µs)† \|`, page)
-		require.Contains(t, page, "|\n\n† Saturated: in some rounds, the machine could not carry the load.\n")
+		require.Contains(t, page, "|\n\n† In some rounds, the median wait for a free key exceeded its round trips by over 2.5 ms.\n")
 	}
 	require.Contains(t, r.report(), "| 84,000 µs† | 84,000 µs† |")
 	require.Regexp(t, `saturated +saturated\n`, r.figures())

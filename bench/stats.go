@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -126,7 +127,7 @@ func (s samples) roundCount(scenario string) (n int) {
 	return n
 }
 
-// The states in which figures are missing, or measure the machine more than the lock.
+// The states in which figures are missing, or include a backlog.
 const (
 	failed    = "failed"    // in every round
 	saturated = "saturated" // in at least one round
@@ -155,6 +156,9 @@ func (s sample) saturated() bool {
 	}
 	return s.Failure == "" && s.Figures[waitFigure("free", 50)] > roundTrip+micros(backlog)
 }
+
+// saturation says what was measured in a saturated round. The cause may be the machine or the lock.
+var saturation = fmt.Sprintf("the median wait for a free key exceeded its round trips by over %g ms", millis(backlog))
 
 // saturationMark follows a figure that has a saturated round.
 const saturationMark = "†"

@@ -82,7 +82,7 @@ func (d *document) failures() {
 			}
 		}
 		if trouble == "" && one.saturated() {
-			trouble = "the machine was saturated"
+			trouble = saturation
 		}
 		if trouble == "" {
 			continue
