@@ -22,6 +22,7 @@ import (
 // Goroutines may share the context that Do or [LockManager.Lead] has passed, if they take their locks with Do and its
 // relatives. While they run, take no further lock with the context that Session returned. Such a lock belongs to the
 // whole session, so a goroutine that wants its key would fail with ErrReentrant or re-enter it, instead of waiting.
+// A goroutine that the function does not wait for needs its own session, or it may get or cause a false ErrDeadlock.
 //
 // Goroutines and parallel loads that call [LockManager.Acquire] or [LockManager.Lock] each need their own
 // session: one may otherwise re-enter another's lock, or fail with ErrDeadlock. Session always creates a new one, which

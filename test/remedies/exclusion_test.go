@@ -232,6 +232,27 @@ func keyIsDeleted(firstValue, secondValue string) stage {
 	}
 }
 
+// pipelineSelects lets a program write to another database, by the client that it shares with its manager or by another.
+// Then it tries a held key.
+func pipelineSelects(shared bool) stage {
+	return func(t *testing.T) bool {
+		server := redistest.Start(t)
+		first := take(t, newManager(t, server.Client(nil)), key, time.Minute)
+		client := server.Client(nil)
+		m := newManager(t, client)
+		if !shared {
+			client = server.Client(nil)
+		}
+		_, err := client.Pipelined(ctx, func(p redis.Pipeliner) error {
+			p.Select(ctx, 1)
+			p.Incr(ctx, "visits")
+			return nil
+		})
+		require.NoError(t, err)
+		return bothHeld(first, try(m, key, time.Minute))
+	}
+}
+
 // databaseIsCopied copies the keys that do not begin with except, if that is not empty. In the copy, the lease ends, and
 // a program tries the key.
 func databaseIsCopied(except string) stage {

@@ -48,7 +48,8 @@ func table() []row {
 	vanishing := rollingRestart{ttl: 45 * time.Second, lock: renewing, vanish: true}
 	vanishingUnrenewed := rollingRestart{ttl: time.Hour, vanish: true}
 	restSuffices := says("failover.md", "the rest of the checklist still covers a crash, a failover and a partition")
-	waitToForce := says("failover.md", "only if none has happened 10 s after the cut, and repeat the command while Sentinel refuses it")
+	waitToForce := says("failover.md", "only if none has happened 10 s after the cut. Do not wait longer: "+
+		"from 15 s on, renewed locks can be lost. If Sentinel refuses the command, repeat it")
 	brief := withTTL(ttl)
 	const wait = 3 * time.Second
 
@@ -97,6 +98,7 @@ func table() []row {
 		{"quorum flush", limit("a quorum node is flushed", "only fencing"), lostUpdate(quorum, flushed, unfenced), lostUpdate(quorum, flushed, fenced)},
 		{"copied database", limit("locks and their queues", "copy no keys that begin with `redislock:`"),
 			databaseIsCopied(""), databaseIsCopied("redislock:")},
+		{"selected database", limit("a `SELECT`", "never select on that client"), pipelineSelects(true), pipelineSelects(false)},
 		{"equal values", limit("two locks use the same", "distinct values"), keyIsDeleted("a", "a"), keyIsDeleted("a", "b")},
 
 		{"stale token", says("fencing.md", "unlock, and acquire the lock again"), outranked(renew), outranked(acquireAgain)},
