@@ -93,7 +93,8 @@ func (l *Lock) Mode() Mode { return Mode(l.in().View().Mode) }
 
 // Downgrade turns a write lock into a read lock, without anybody else holding the key in between. Readers at the front
 // of the queue are admitted along with it. The lock gets a new fencing token, which all current readers share.
-// With [WithAutoRenew] the change also renews the lease; otherwise [Lock.ValidUntil] stays as it is.
+// With [WithAutoRenew] the change also renews the lease. Otherwise [Lock.ValidUntil] stays as it is, unless the
+// manager has yet to make up for a late turn (see [LockManager.Lock]).
 //
 // Downgrade waits for Redis until ctx or the lease ends, or the margin of [WithLossMargin] begins, for at most 10 s. The
 // manager keeps trying until the lease ends, so the caller must stop writing, whatever the result. Downgrade fails with

@@ -74,8 +74,12 @@ func (l *Lease) renewalEnded(now time.Time) {
 	if l.renews {
 		l.renewal.capped = l.isRenewedUpTo(l.renewal.end, l.renewal.ttl)
 	}
-	if l.wantsRenewal() {
+	switch {
+	case l.wantsRenewal():
 		l.scheduleRenewal(now)
+	case l.needsTopUp(): // the renewals of a re-entry had taken its place, and have reached their MaxHold
+		l.stopRenewing()
+		l.scheduleTopUp(now)
 	}
 }
 
@@ -130,7 +134,6 @@ func (g *Group) renewForReentries(now time.Time) {
 	}
 	if l := g.renewedFor; l != nil {
 		shared.renews, shared.renewal = true, shared.table.newRenewal(l.Options, l.Began)
-		shared.renewal.end = max(shared.renewal.end, shared.topUpEnd()) // these renewals replace the top-up
 		shared.scheduleRenewalIn(min(l.Options.ttl, shared.untilMargin(now))/RenewalsPerTTL, now)
 	} else {
 		shared.stopRenewing()

@@ -21,14 +21,15 @@ func (l *Lease) MakeUpForLateTurn(now time.Time) {
 	if l.state != Held || !l.hasWaited() {
 		return
 	}
-	ttl := l.requestedTTL()
-	if l.renews {
+	switch ttl := l.requestedTTL(); {
+	case l.renews:
 		// The shortest pause between renewals could outlast this lease.
 		if wait := l.untilMargin(now) / RenewalsPerTTL; wait < ttl/maxRenewals {
 			l.table.renewals.remove(l)
 			l.scheduleRenewalIn(wait, now)
 		}
-	} else if missing := ttl - l.ValidUntil.Sub(now); missing > max(ttl/10, minTopUp) {
+	case l.table.Opts.Replicas > 0: // no replica would confirm a top-up, so a failover could give two holders
+	case ttl-l.ValidUntil.Sub(now) > max(ttl/10, minTopUp):
 		l.ensureExtras().topUpEnd = l.table.offset(now) + ttl
 		l.scheduleTopUp(now)
 	}

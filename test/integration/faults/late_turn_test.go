@@ -33,7 +33,10 @@ type lateTurn struct {
 
 func withLateTurn(t *testing.T, test func(t *testing.T, p *lateTurn), opts ...redislock.Option) {
 	harness.InBubbleWithDelays(t, &harness.Bubble{Own: opts}, func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {
-		p := &lateTurn{Bubble: b, network: network, other: b.Another(t).Manager}
+		other, confirmed := b.Another(t), harness.ImitateWait(func() int64 { return 1 })
+		other.AddHook(confirmed)
+		b.AddHook(confirmed)
+		p := &lateTurn{Bubble: b, network: network, other: other.Manager}
 		warm := harness.Acquire(t, b.Manager, "warm", time.Hour) // so that no script is sent twice
 		require.NoError(t, warm.Extend(ctx, time.Hour))
 		require.NoError(t, warm.Unlock())
@@ -184,6 +187,7 @@ func TestLateTurnLastsOneTTLWhateverTheHolderDoes(t *testing.T) {
 		"re-entry beyond its longest hold": func(t *testing.T, p *lateTurn, l *redislock.Lock) {
 			inner := reenter(t, p, l)
 			time.Sleep(lateTTL - 2*time.Second)
+			require.EqualValues(t, 2, p.extensions.Load(), "one for the re-entry, and one for the late turn")
 			require.NoError(t, inner.Unlock())
 		},
 		"conversions that outdate each request": func(t *testing.T, p *lateTurn, l *redislock.Lock) {
@@ -252,6 +256,17 @@ func TestOnlyALateTurnIsMadeUpFor(t *testing.T) {
 			})
 		})
 	}
+}
+
+// No replica confirms a renewal. So after a failover, a lease that was made up for could overlap the next holder's.
+func TestLateTurnIsNotMadeUpForWithReplicas(t *testing.T) {
+	withLateTurn(t, func(t *testing.T, p *lateTurn) {
+		l := p.lock(t, lateTTL, lateStall)
+		require.Less(t, time.Until(l.ValidUntil()), lateTTL-2*time.Second)
+		<-l.Done()
+		require.Zero(t, p.extensions.Load())
+		require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
+	}, redislock.WithReplicas(1, time.Second))
 }
 
 // Less is left than the shortest pause between renewals, which is a thirtieth of the TTL.
