@@ -64,7 +64,7 @@ func (l *Lock) acquireParts() *shortfall {
 		return nil
 	}
 	if l.Try {
-		return &shortfall{missing: missing, reason: reason}
+		return &shortfall{missing: missing, cause: reason}
 	}
 	defer l.limitWaitForParts()()
 	for losses := 0; ; {
@@ -75,7 +75,7 @@ func (l *Lock) acquireParts() *shortfall {
 		had = missing + 1
 		lost, err := l.waitFor(missing)
 		if err != nil {
-			return &shortfall{missing: missing, reason: err, tried: reason}
+			return &shortfall{missing: missing, cause: err, errBeforeWait: reason}
 		}
 		if lost != nil {
 			losses++
@@ -83,7 +83,7 @@ func (l *Lock) acquireParts() *shortfall {
 			had = 0 // so that the next round does not count the same lost key again
 		}
 		if losses > maxLosses { // the caller never held the lock, so the error must not match ErrLost
-			return &shortfall{missing: missing, reason: errs.Causes(errs.ErrNotAcquired,
+			return &shortfall{missing: missing, cause: errs.Causes(errs.ErrNotAcquired,
 				fmt.Errorf("%d times a key was lost during the wait for the others, the last time with: %v", maxLosses+1, loss))}
 		}
 		missing, reason = l.requestAll(firstChunkAfterWait)

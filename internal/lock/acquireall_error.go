@@ -12,22 +12,22 @@ import (
 
 // A shortfall is the key at which a multi-key call has given up.
 type shortfall struct {
-	missing int   // the index of the key
-	reason  error // why the call gave up
-	tried   error // if the call was waiting for the key: why the request before that wait had failed
+	missing       int   // the index of the key
+	cause         error // why the call gave up
+	errBeforeWait error // if the call was waiting for the key: why the request before that wait had failed
 }
 
 // explain returns the index of the key that the call's error names, and that error.
 func (mk *multiKey) explain(s *shortfall) (missing int, callErr error) {
 	if over := mk.overtime; over != nil {
-		return over.missing, cancelReason{over.reason}.with(mk.whyMissing(over.part, s.tried))
+		return over.missing, cancelReason{over.reason}.with(mk.whyMissing(over.part, s.errBeforeWait))
 	}
 	if mk.ctx.Err() == nil {
-		return s.missing, s.reason
+		return s.missing, s.cause
 	}
 	var redisFailure, heldErr error
 	if s.missing < len(mk.locks) {
-		redisFailure, heldErr = mk.whyMissing(mk.locks[s.missing], s.tried)
+		redisFailure, heldErr = mk.whyMissing(mk.locks[s.missing], s.errBeforeWait)
 	}
 	return s.missing, mk.cancelCause(redisFailure, heldErr)
 }
