@@ -194,6 +194,21 @@ func (m *mix) checkLoss(c *claim) {
 	if early || c.renews && m.calm(c.called, c.over) && c.over < c.service.closed {
 		m.story.violation("loss: %s is lost at %s for no reason: %v", c, seconds(c.over), c.loss)
 	}
+	m.checkFullLease(c)
+}
+
+// checkFullLease checks that a waiter's lock has not expired well within its TTL, however late it learned of its turn. The
+// pause that made it late is no excuse, if it is over and has left time for a request.
+func (m *mix) checkFullLease(c *claim) {
+	hadTime := c.lease-c.margin > prompt && c.over < c.service.closed
+	if !c.waited || !hadTime || m.topology == inQuorum || slices.ContainsFunc(m.troubles, func(t trouble) bool {
+		return !t.ofPause && t.from <= c.over && t.until > c.answered+prompt/10
+	}) {
+		return
+	}
+	if lasted := c.expires - c.answered; lasted < c.ttl-max(c.ttl/10, time.Second) {
+		m.story.violation("lease: %s has waited for its turn, and its lock lasts only %v of %v", c, lasted, c.ttl)
+	}
 }
 
 // checkTold checks that whoever has lost a lock by Break, WithSteal or ReleaseValue learns of it, whatever the caller is

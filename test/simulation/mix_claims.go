@@ -76,8 +76,8 @@ func (a *actor) answered(ctx context.Context, c *claim, l *redislock.Lock, err e
 		a.judgeFailure(ctx, c, err)
 		return false
 	}
-	lease := time.Until(l.ValidUntil())
-	m.locked(func() { c.lock, c.lease = l, lease })
+	lease, waited := time.Until(l.ValidUntil()), inside.WasQueued(l)
+	m.locked(func() { c.lock, c.lease, c.waited = l, lease, waited })
 	a.begins(c, c.called)
 	done := uses(l.Done)()
 	go func() {

@@ -108,7 +108,7 @@ func (m *mix) pauseFor(s *service, d time.Duration) {
 	m.story.add("FAULT %s is paused for %v", s, d)
 	s.paused = max(s.paused, m.now()+d)
 	if s.paused-m.now() > 200*time.Millisecond { // something may time out
-		m.troubled(disturbed, d+recovery)
+		m.troubles = append(m.troubles, trouble{kind: disturbed, from: m.now(), until: m.now() + d + recovery, ofPause: true})
 	}
 	m.troubled(slowed, d+10*time.Millisecond)
 }
@@ -223,7 +223,7 @@ func (m *mix) startAgain(s *server) {
 
 // forgetful notes the trouble with a server that may have lost writes when d has passed. It lasts for the longest lease.
 func (m *mix) forgetful(d time.Duration) {
-	m.troubles = append(m.troubles, trouble{disturbed, m.now(), m.now() + d + m.maxTTL() + recovery, true})
+	m.troubles = append(m.troubles, trouble{kind: disturbed, from: m.now(), until: m.now() + d + m.maxTTL() + recovery, ofLoss: true})
 }
 
 func (m *mix) migrates() bool { return m.cluster != nil && len(m.cluster.moving) > 0 }

@@ -70,7 +70,7 @@ func (m *mix) mayHoldBack() time.Duration { return m.maxTTL() + 2*time.Second }
 func (m *mix) marked(marker string) {
 	slot := m.markerSlot(marker)
 	m.markings[slot] = append(m.markings[slot], m.now())
-	m.troubles = append(m.troubles, trouble{refusing, m.now(), m.now() + m.mayHoldBack(), true})
+	m.troubles = append(m.troubles, trouble{kind: refusing, from: m.now(), until: m.now() + m.mayHoldBack(), ofLoss: true})
 }
 
 // markerSlot returns which marker stands for a key.

@@ -71,6 +71,7 @@ type claim struct {
 	called, answered time.Duration
 	err              error         // the answer
 	lease            time.Duration // what was left of it at the answer
+	waited           bool          // it has found its key taken
 
 	lock    *redislock.Lock
 	values  []string
@@ -147,6 +148,7 @@ type trouble struct {
 	kind        troubleKind
 	from, until time.Duration
 	ofLoss      bool // its cause is that Redis may have forgotten
+	ofPause     bool // it is the time for which requests may fail because of a process's pause
 }
 
 type troubleKind int
@@ -165,7 +167,7 @@ type loss struct {
 }
 
 func (h *history) troubled(kind troubleKind, d time.Duration) {
-	h.troubles = append(h.troubles, trouble{kind, h.now(), h.now() + d, false})
+	h.troubles = append(h.troubles, trouble{kind: kind, from: h.now(), until: h.now() + d})
 }
 
 // spared reports whether a time had no trouble of that kind or a worse one.

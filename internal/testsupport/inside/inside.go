@@ -70,5 +70,12 @@ func ValueOf(l *redislock.Lock) string {
 	if l == nil {
 		return ""
 	}
-	return (*lock.Lock)(reflect.ValueOf(l).Elem().FieldByName("lock").Addr().UnsafePointer()).View().Value
+	return lockOf(l).View().Value
+}
+
+// WasQueued reports whether a lock's call has found its key taken.
+func WasQueued(l *redislock.Lock) bool { return lockOf(l).WasQueued() }
+
+func lockOf(l *redislock.Lock) *lock.Lock {
+	return (*lock.Lock)(reflect.ValueOf(l).Elem().FieldByName("lock").Addr().UnsafePointer())
 }
