@@ -51,6 +51,7 @@ var acts = []act{
 	{"burst", (*actor).burst, onMain, anyManager},
 	{"spread", (*actor).spread, several, anyManager},
 	{"take turns", (*actor).takeTurns, nil, anyManager},
+	{"miss the turn", (*actor).missTurn, nil, anyManager},
 	{"read", (*actor).read, onMain, aLine},
 	{"alternate", (*actor).alternate, onMain, aLine},
 	{"convert", (*actor).convert, onMain, aLine},
@@ -176,6 +177,26 @@ func (a *actor) takeTurns() {
 		other.briefly(key, false)
 	})
 	a.briefly(key, false)
+}
+
+// missTurn waits for a key that nobody else uses. Its process is paused as its turn comes, and it keeps the lock until that
+// expires.
+func (a *actor) missTurn() {
+	m, key, ctx := a.mix, a.ownKey(), context.Background()
+	other := m.newActor(key+"/other", pick(a.random, m.services...), a.random)
+	first := other.claim("Acquire", key)
+	if l, err := other.manager.Acquire(ctx, key, first.ttl); !other.answered(ctx, first, l, err) {
+		return
+	}
+	c := a.claim("Lock", key)
+	l := a.manager.Lock(ctx, key, c.ttl)
+	a.sleep(prompt / 5)
+	a.strike(func(m *mix) { m.pauseFor(a.service, a.upTo(c.ttl)) })
+	other.unlock(first)
+	if a.answered(ctx, c, l, l.Wait().Err) {
+		<-l.Done()
+		a.unlock(c)
+	}
 }
 
 func (a *actor) ownKey() string { return fmt.Sprintf("%s-%d", a.name, a.claims) }
