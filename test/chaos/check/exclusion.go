@@ -169,9 +169,18 @@ func (r *run) learnt(o *op) bool {
 	for i, e := range o.extends {
 		asked := i > 0 && o.extends[i-1].Kind == history.Extend && o.extends[i-1].At > gone
 		if e.Kind == history.Extended && asked {
-			return e.Err != ""
+			return e.Err != "" || r.regained(o, e.At)
 		}
 	}
 	return o.unlocked == nil || o.unlocked.Err != "" || !r.undisturbed(o.process) ||
-		r.mayBeUnheard(o, gone)
+		r.mayBeUnheard(o, gone) || r.regained(o, o.unlocked.At)
+}
+
+// regained reports whether a request from a caller's wait has got it the lost key again by that time. Redis then has its
+// value, and cannot tell it of the loss: see docs/limits.md.
+func (r *run) regained(o *op, by int64) bool {
+	return slices.ContainsFunc(o.holds, func(h *aof.Hold) bool {
+		earliest, _ := r.span(h.Step)
+		return h.Step > o.hold.Step && earliest <= by
+	})
 }

@@ -97,6 +97,44 @@ func TestHolderMustLearnOfALoss(t *testing.T) {
 	}
 }
 
+// A request from the first holder's wait runs after the loss, and gets it the key again. That excuses an answer only if it
+// came later.
+func TestLossGoesUnseenIfTheKeyIsRegained(t *testing.T) {
+	for _, extends := range []bool{false, true} {
+		for _, inTime := range []bool{false, true} {
+			w := newWorld()
+			a := w.lock("a", "k", "p1", 1000, false)
+			w.pass(10)
+			w.flush()
+			w.unlock(w.lock("b", "k", "p2", 1000, false))
+			regain := func() {
+				w.pass(10)
+				w.begin()
+				w.set(a)
+				w.draw()
+				w.pass(10)
+			}
+			if inTime {
+				regain()
+			}
+			if extends {
+				w.event(history.Extend, a, nil)
+				w.event(history.Extended, a, nil)
+			}
+			w.event(history.Unlock, a, nil)
+			w.event(history.Unlocked, a, nil)
+			if !inTime {
+				regain()
+			}
+			in := w.input()
+			in.SecondClass.Flush = true
+			require.Equal(t, !inTime, slices.ContainsFunc(check.Check(in).Violations, func(v check.Violation) bool {
+				return v.Checker == "unseen loss"
+			}), "extends: %t, regained in time: %t", extends, inTime)
+		}
+	}
+}
+
 // A process that was stopped is told late, and that is not the library's fault.
 func TestPausedProcessesMayBeNotifiedLate(t *testing.T) {
 	w := newWorld()
