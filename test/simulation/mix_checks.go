@@ -198,10 +198,12 @@ func (m *mix) checkLoss(c *claim) {
 }
 
 // checkFullLease checks that a waiter's lock has not expired well within its TTL, however late it learned of its turn. The
-// pause that made it late is no excuse, if it is over and has left time for a request.
+// pause that made it late is no excuse, if it is over and has left time for a request. As the manual says, a late turn is
+// not made up for in a quorum or with WithReplicas.
 func (m *mix) checkFullLease(c *claim) {
 	hadTime := c.lease-c.margin > prompt && c.over < c.service.closed
-	if !c.waited || !hadTime || m.topology == inQuorum || slices.ContainsFunc(m.troubles, func(t trouble) bool {
+	promised := c.waited && m.topology != inQuorum && !c.service.replicas
+	if !promised || !hadTime || slices.ContainsFunc(m.troubles, func(t trouble) bool {
 		return !t.ofPause && t.from <= c.over && t.until > c.answered+prompt/10
 	}) {
 		return
