@@ -82,7 +82,7 @@ func TestAdviceExaminesFewLocks(t *testing.T) {
 
 // A renewal must not compare each reader of a session with all the others.
 func TestRenewalOfAReaderLooksAtItsSessionOnlyIfItMust(t *testing.T) {
-	table, s, g := new(Table), new(session), new(Group)
+	table, s, g := new(Table), new(session), &Group{Lease: new(Lease)}
 	reader := func(maxHold time.Duration) *Lease {
 		l := &Lock{Lease: Lease{table: table, state: Held, renews: true, Options: &LockOptions{MaxHold: maxHold}}, session: s}
 		l.caller = l
