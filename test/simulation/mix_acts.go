@@ -192,7 +192,7 @@ func (a *actor) missTurn() {
 	l := a.manager.Lock(ctx, key, c.ttl)
 	a.sleep(prompt / 5)
 	a.strike(func(m *mix) { m.pauseFor(a.service, a.upTo(c.ttl)) })
-	other.unlock(first)
+	m.running.Go(func() { other.unlock(first) }) // which may return long after the waiter is told
 	if a.answered(ctx, c, l, l.Wait().Err) {
 		<-l.Done()
 		a.unlock(c)
