@@ -181,13 +181,24 @@ func TestDeadlocksInRandomGraphs(t *testing.T) {
 func TestDeadlocksThroughProcesses(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
+	through := make(map[int]int) // by how many processes a circle leads
+	// A graph takes about a second, and a test with a server has only minutes.
+	const perServer = 50
+	for from, end := *firstGraph, *firstGraph+uint64(*graphsOfOthers); from < end; from += perServer {
+		t.Run("server", func(t *testing.T) { graphsThroughProcesses(t, from, min(from+perServer, end), through) })
+	}
+	t.Logf("the deadlocks in %d graphs, by how many processes they led through: %v", *graphsOfOthers, through)
+	require.NotEmpty(t, through)
+}
+
+// graphsThroughProcesses tries the graphs of a range of seeds, and counts their deadlocks in through.
+func graphsThroughProcesses(t *testing.T, from, to uint64, through map[int]int) {
 	server := redistest.Start(t)
 	var children []*harness.Child
 	for range 10 {
 		children = append(children, harness.NewChild(t, server))
 	}
-	deadlocks, through := 0, make(map[int]int) // by how many processes a circle leads
-	for seed := *firstGraph; seed < *firstGraph+uint64(*graphsOfOthers); seed++ {
+	for seed := from; seed < to; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
 			some := children[:2+r.IntN(9)]
@@ -207,13 +218,10 @@ func TestDeadlocksThroughProcesses(t *testing.T) {
 				for _, id := range circle {
 					processes[id%len(some)] = true
 				}
-				deadlocks++
 				through[len(processes)]++
 			}
 		})
 	}
-	t.Logf("%d deadlocks in %d graphs, by how many processes they led through: %v", deadlocks, *graphsOfOthers, through)
-	require.NotZero(t, deadlocks)
 }
 
 // ringOf has the sessions of every fourth graph stand in a ring, for circles that lead through many: it returns how many
