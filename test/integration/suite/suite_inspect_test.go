@@ -33,10 +33,10 @@ func suiteInspect(t *testing.T, on *site) {
 
 	l := harness.Acquire(t, alice, key, time.Minute, redislock.WithNote(map[string]string{"job": "42"}))
 	harness.Eventually(t, "it is known who she is, and why", func() bool {
-		holder := look(key).Holders[0]
+		info = look(key) // in a quorum, the next look may hear nodes that the note has yet to reach
+		holder := info.Holders[0]
 		return holder.Note != nil && holder.Host != "" // the note and the directory entry are written apart
 	})
-	info = look(key)
 	require.False(t, info.Free)
 	require.Equal(t, redislock.Exclusive, info.Mode)
 	require.Len(t, info.Holders, 1)
