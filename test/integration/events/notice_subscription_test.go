@@ -260,7 +260,7 @@ func TestNoticeSubscriptionFollowsSentinelFailover(t *testing.T) {
 	require.NoError(t, admin.Set(ctx, "written last", 1, 0).Err())
 	require.NoError(t, harness.WaitForReplicas(admin, 1))
 	// The old master lives on: Sentinel can neither demote it nor end its connections.
-	require.NoError(t, s.Node(s.Master).Do(ctx, "acl", "setuser", "default", "-slaveof", "-replicaof", "-client|kill").Err())
+	require.NoError(t, s.Node(s.Master).Do(ctx, "acl", "setuser", "default", "-slaveof", "-replicaof", "-client").Err())
 	sentinel, heir := s.Node(s.Sentinels.Sentinels[0]), s.Node(s.Replicas[0])
 	harness.Eventually(t, "Sentinel begins", func() bool { return sentinel.Do(ctx, "sentinel", "failover", s.Name).Err() == nil })
 	awaitNotices(t, heir, m)

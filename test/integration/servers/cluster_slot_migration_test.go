@@ -302,7 +302,7 @@ func TestClusterRunsNoPartialScriptDuringSlotMigration(t *testing.T) {
 }
 
 // A probe that follows an ASK finds no subscriber at the importing server, and that is no fault.
-func TestSlotMigrationRaisesNoSubscriptionAlert(t *testing.T) {
+func TestClusterSlotMigrationRaisesNoSubscriptionAlert(t *testing.T) {
 	harness.Parallel(t)
 	harness.SkipIfShort(t)
 	c := redistest.StartCluster(t, 2, 0)

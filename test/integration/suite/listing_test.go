@@ -121,7 +121,7 @@ func TestInspectSeesALivingReaderBehindManyDeadOnes(t *testing.T) {
 	require.NoError(t, l.Unlock())
 }
 
-func TestQueriesWaitForSlotMigration(t *testing.T) {
+func TestClusterQueriesWaitForSlotMigration(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 3, 0)
