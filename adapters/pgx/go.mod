@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270104013458-048197998302
+	github.com/redislock/redislock v0.0.0-20270104083449-197ed39319c0
 )
 
 require (

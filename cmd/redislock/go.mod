@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270104013458-048197998302
+	github.com/redislock/redislock v0.0.0-20270104083449-197ed39319c0
 	github.com/redislock/redislock/ui v0.0.0-20270104013501-cbeb89118724
 )
 
