@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104083449-197ed39319c0
-	github.com/redislock/redislock/ui v0.0.0-20270104013501-cbeb89118724
+	github.com/redislock/redislock/ui v0.0.0-20270104092924-4b582538208d
 )
 
 require (
