@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"context"
 	"encoding"
 	"errors"
@@ -50,7 +51,8 @@ type fakeUser struct {
 	hedged     []string
 	stalls     int
 
-	connecting time.Duration // how long a batch waits for a connection
+	connecting time.Duration         // how long a batch waits for a connection
+	movedTo    *Server[*echoRequest] // if not nil, where requests go that are submitted again
 }
 
 func withFakeUser(t *testing.T, test func(u *fakeUser)) {
@@ -147,7 +149,7 @@ func (u *fakeUser) Hedge(b *Batch[*echoRequest], _ time.Time) time.Time {
 }
 
 func (u *fakeUser) IsObsolete(r *echoRequest, _ time.Time) bool { return u.obsolete[r.name] }
-func (u *fakeUser) Submit(r *echoRequest)                       { u.server.Submit(r) }
+func (u *fakeUser) Submit(r *echoRequest)                       { cmp.Or(u.movedTo, &u.server).Submit(r) }
 func (u *fakeUser) OnStall()                                    { u.stalls++ }
 
 // submit submits requests together.
@@ -368,6 +370,26 @@ func TestDrainSendsRemainingRequestsAfterClose(t *testing.T) {
 		u.expectBatch("a") <- nil
 		require.True(t, <-drained)
 		require.Equal(t, []string{"a"}, u.answered)
+		require.False(t, u.server.Drain())
+	})
+}
+
+// Close stops sending once no server's Drain has reported a request.
+func TestDrainReportsPostponedRequestThatGoesToAnotherServer(t *testing.T) {
+	withFakeUser(t, func(u *fakeUser) {
+		u.refused["a"] = true
+		u.submit("a")
+		u.expectBatch("a") <- nil
+		synctest.Wait()
+
+		u.mon.Lock()
+		u.movedTo = new(Server[*echoRequest])
+		u.movedTo.Init(&u.dispatcher, u.server.budget, u, u.server.client, u.server.node)
+		u.dispatcher.Close()
+		u.mon.UnlockAndRun()
+		require.False(t, u.movedTo.Drain())
+		require.True(t, u.server.Drain())
+		require.True(t, u.locked(u.movedTo.HasUnsent))
 		require.False(t, u.server.Drain())
 	})
 }
