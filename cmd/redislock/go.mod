@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104101537-1122f707626a
-	github.com/redislock/redislock/ui v0.0.0-20270104092924-4b582538208d
+	github.com/redislock/redislock/ui v0.0.0-20270104101537-888786a93c79
 )
 
 require (
