@@ -25,19 +25,15 @@ func (s *Server[R]) flush(b *Batch[R]) {
 	}
 }
 
-// Drain sends the server's remaining requests, and retries failed ones a few times. It reports whether there were any.
-// The caller does not hold the mutex.
-func (s *Server[R]) Drain() (found bool) {
-	for pauses := 0; ; found = true {
+// Drain sends the server's remaining requests, and retries failed ones a few times. The caller does not hold the mutex.
+func (s *Server[R]) Drain() {
+	for pauses := 0; ; {
 		s.dispatcher.mu.LockFirst()
-		// A postponed request counts even if it is not sent here. If its slot has moved, it goes to another server, whose
-		// Drain may have returned already.
-		found = found || s.postponed.length > 0
 		s.resendPostponed()
 		b := s.Take() // also nil if all requests wait for batches in flight
 		s.dispatcher.mu.UnlockAndRun()
 		if b == nil {
-			return found
+			return
 		}
 		stale := s.sendAll(b, new(wire))
 		s.dispatcher.mu.LockFirst()

@@ -1,12 +1,12 @@
 package pipeline
 
 import (
-	"cmp"
 	"context"
 	"encoding"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,8 +51,7 @@ type fakeUser struct {
 	hedged     []string
 	stalls     int
 
-	connecting time.Duration         // how long a batch waits for a connection
-	movedTo    *Server[*echoRequest] // if not nil, where requests go that are submitted again
+	connecting time.Duration // how long a batch waits for a connection
 }
 
 func withFakeUser(t *testing.T, test func(u *fakeUser)) {
@@ -61,7 +60,7 @@ func withFakeUser(t *testing.T, test func(u *fakeUser)) {
 		client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", PoolSize: 2 * maxInFlight})
 		defer client.Close()
 		client.AddHook(u)
-		u.dispatcher.Init(&u.mon, Limits{Batch: MaxBatch}, func() { u.server.Drain() })
+		u.dispatcher.Init(&u.mon, Limits{Batch: MaxBatch}, u.server.Drain)
 		u.server.Init(&u.dispatcher, NewBudget(client, client.Options()), u, client, client)
 		test(u)
 		synctest.Wait()
@@ -149,7 +148,7 @@ func (u *fakeUser) Hedge(b *Batch[*echoRequest], _ time.Time) time.Time {
 }
 
 func (u *fakeUser) IsObsolete(r *echoRequest, _ time.Time) bool { return u.obsolete[r.name] }
-func (u *fakeUser) Submit(r *echoRequest)                       { cmp.Or(u.movedTo, &u.server).Submit(r) }
+func (u *fakeUser) Submit(r *echoRequest)                       { u.server.Submit(r) }
 func (u *fakeUser) OnStall()                                    { u.stalls++ }
 
 // submit submits requests together.
@@ -363,34 +362,14 @@ func TestDrainSendsRemainingRequestsAfterClose(t *testing.T) {
 		u.submit("a")
 		u.expectNoBatch()
 		u.retries["a"] = 1
-		drained := make(chan bool, 1)
-		go func() { drained <- u.server.Drain() }()
+		var drain sync.WaitGroup
+		drain.Go(u.server.Drain)
 		u.expectBatch("a") <- errBroken
 		time.Sleep(MaxBackoff)
 		u.expectBatch("a") <- nil
-		require.True(t, <-drained)
+		drain.Wait()
 		require.Equal(t, []string{"a"}, u.answered)
-		require.False(t, u.server.Drain())
-	})
-}
-
-// Close stops sending once no server's Drain has reported a request.
-func TestDrainReportsPostponedRequestThatGoesToAnotherServer(t *testing.T) {
-	withFakeUser(t, func(u *fakeUser) {
-		u.refused["a"] = true
-		u.submit("a")
-		u.expectBatch("a") <- nil
-		synctest.Wait()
-
-		u.mon.Lock()
-		u.movedTo = new(Server[*echoRequest])
-		u.movedTo.Init(&u.dispatcher, u.server.budget, u, u.server.client, u.server.node)
-		u.dispatcher.Close()
-		u.mon.UnlockAndRun()
-		require.False(t, u.movedTo.Drain())
-		require.True(t, u.server.Drain())
-		require.True(t, u.locked(u.movedTo.HasUnsent))
-		require.False(t, u.server.Drain())
+		require.False(t, u.locked(u.server.HasUnsent))
 	})
 }
 

@@ -15,7 +15,8 @@ type Member interface {
 	comparable
 	Rest()              // ends what an idle manager does not need
 	Close()             // ends the sending goroutines
-	Drain() bool        // sends what is left and reports whether there was anything; called without the mutex
+	Drain()             // sends what is left; called without the mutex
+	HasUnsent() bool    // reports whether anything is left
 	Requests() int      // returns how many requests are unsent or in flight
 	HasEnded() bool     // reports whether the client was closed
 	IsDone() bool       // reports whether every request that matters to Close was answered
@@ -124,19 +125,21 @@ func (set *ServerSet[S]) trueForEnoughServers(is func(S) bool) bool {
 	return missing <= set.dispensable
 }
 
-// drain sends the remaining requests after the senders have ended. One server's answer may cause a request to another.
+// drain sends the remaining requests after the senders have ended. A server may get more after its Drain has returned:
+// another's answer may cause a request, and a postponed request follows its slot.
 func (set *ServerSet[S]) drain() {
 	for busy := true; busy; {
 		set.base.Mu.Lock()
 		servers := slices.Clone(set.Servers)
 		set.base.Mu.Unlock()
-		sent := make([]bool, len(servers))
 		var senders sync.WaitGroup
-		for i, s := range servers {
-			senders.Go(func() { sent[i] = s.Drain() })
+		for _, s := range servers {
+			senders.Go(s.Drain)
 		}
 		senders.Wait()
-		busy = slices.Contains(sent, true)
+		set.base.Mu.Lock()
+		busy = slices.ContainsFunc(set.Servers, S.HasUnsent)
+		set.base.Mu.Unlock()
 	}
 }
 
