@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104103808-2cabb906fc03
-	github.com/redislock/redislock/ui v0.0.0-20270104101537-888786a93c79
+	github.com/redislock/redislock/ui v0.0.0-20270104103812-740d7461bded
 )
 
 require (
