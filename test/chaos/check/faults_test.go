@@ -266,6 +266,35 @@ func TestRestartMayLoseARecentQueuePosition(t *testing.T) {
 	}
 }
 
+// A flush loses a place only if the waiter had just joined, and a request of its process got no answer.
+func TestFlushMayLoseAQueuePositionThatWasNotLearned(t *testing.T) {
+	for _, test := range []struct {
+		between int64
+		cut     string
+		broken  bool
+	}{{1, "p2", false}, {1, "p1", true}, {300, "p2", true}} {
+		w := newWorld()
+		w.of("", history.Fault, nil)
+		w.lock("a", "k", "p1", 1000, false)
+		b := w.lock("b", "k", "p2", 500, false)
+		w.pass(test.between)
+		c := w.lock("c", "k", "p1", 500, false)
+		w.flush()
+		w.of(test.cut, history.Cut, nil)
+		w.lock("d", "k", "p1", 500, false)
+		b.score = ""
+		w.look(c)
+		w.look(b)
+		for _, name := range []string{"d", "c", "b"} {
+			w.unlock(w.ops[name])
+		}
+		in := w.input()
+		in.SecondClass = check.SecondClass{Flush: true}
+		isOfOrder := func(v check.Violation) bool { return v.Guarantee == "G2" }
+		require.Equal(t, test.broken, slices.ContainsFunc(check.Check(in).Violations, isOfOrder), "%+v", test)
+	}
+}
+
 // Who joins anew after such a turn may have two requests under way, of which the second knows the old place.
 func TestPositionIsRecoveredAfterAMissedGrant(t *testing.T) {
 	w, place := joinsAnew(true)

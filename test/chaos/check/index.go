@@ -78,10 +78,16 @@ type process struct {
 	last           int64 // its last event of its own
 	disturbed      bool  // killed or stopped
 	pauses         intervals
+	cuts           []int64 // when its requests ended without an answer
 }
 
 // pausedBetween reports whether the process did not run at some time in between.
 func (p *process) pausedBetween(from, to int64) bool { return p.pauses.overlap(from, to) > 0 }
+
+// cutBetween reports whether a request of the process ended without an answer at some time in between.
+func (p *process) cutBetween(from, to int64) bool {
+	return slices.ContainsFunc(p.cuts, func(at int64) bool { return from <= at && at <= to })
+}
 
 func (r *run) process(name string) *process {
 	p := r.processes[name]
@@ -133,7 +139,7 @@ func (r *run) index() {
 			r.pause(p, e.At-e.Took, e.At)
 			p.last = e.At
 		case history.Cut:
-			p.last = e.At
+			p.cuts, p.last = append(p.cuts, e.At), e.At
 		case history.Closed:
 			p.closed, p.last = min(p.closed, e.At), e.At
 		case history.Healed:

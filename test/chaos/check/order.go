@@ -20,7 +20,7 @@ import (
 //
 // A waiter that has become the holder has had its turn. If it never heard of that, and its lease is over, it looks at
 // the line again, in its old place as well; but if the answer to its joining was lost, too, nobody knows that place any
-// more, and it joins anew. So does one whose server died before it had answered, and began again with nothing. A waiter
+// more, and it joins anew. So does one that got no answer before its server restarted empty or was flushed. A waiter
 // also loses its place if it joined at a master whose replacement never heard of it: waiters that joined at the new master
 // may be ahead of it. And a late request that brings back a caller whose wait has ended joins anew.
 //
@@ -64,7 +64,7 @@ type waiter struct {
 	score  float64
 	inLine bool
 	served bool    // has been the holder
-	untold bool    // it joined so shortly before a restart that the answer with its place may never have been sent
+	untold bool    // it joined so shortly before a restart or flush that it may never have learned its place
 	before *waiter // as it had its turn already, of which it never heard
 	adrift bool    // it joined a line that was lost: there is no place that it has to keep
 
@@ -106,8 +106,8 @@ func (l *line) apply(f *aof.Fact) {
 	case aof.Unlink:
 		l.freed = otherwise
 	case aof.Restart:
-		for _, w := range l.waiters { // a score is the time of joining, in µs
-			w.untold = w.untold || l.last-w.score < float64(l.Slack.Microseconds())
+		for _, w := range l.waiters {
+			w.untold = w.untold || l.joinedLately(w)
 		}
 		l.lost()
 	case aof.Rewind: // whoever is in line now joins next
@@ -117,12 +117,18 @@ func (l *line) apply(f *aof.Fact) {
 			}
 		}
 		l.lost()
-	case aof.Flush:
+	case aof.Flush: // a slow flush holds back the answers to the last joins, and their clients may time out
+		for _, w := range l.waiters {
+			w.untold = w.untold || l.joinedLately(w) && w.op != nil && w.op.process.cutBetween(w.op.waits())
+		}
 		l.lost()
 	case aof.QueueEnd:
 		l.queueEnd(f)
 	}
 }
+
+// joinedLately reports whether the waiter is among the last that joined. A score is the time of joining, in µs.
+func (l *line) joinedLately(w *waiter) bool { return l.last-w.score < float64(l.Slack.Microseconds()) }
 
 func (l *line) join(f *aof.Fact, w *waiter) {
 	if w != nil {
