@@ -240,29 +240,37 @@ func TestClockJumpDoesNotForfeitAPosition(t *testing.T) {
 	verify(t, in, "G2", "first come, first served", true)
 }
 
+// rejoinBreaksOrder reports whether G2 is found violated if b joins some milliseconds before c, Redis loses its data,
+// and b joins again behind c.
+func rejoinBreaksOrder(between int64, fault check.SecondClass, loseData func(*world)) bool {
+	w := newWorld()
+	w.of("", history.Fault, nil)
+	w.lock("a", "k", "p1", 1000, false)
+	b := w.lock("b", "k", "p2", 500, false)
+	w.pass(between)
+	c := w.lock("c", "k", "p1", 500, false)
+	loseData(w)
+	w.lock("d", "k", "p1", 500, false)
+	b.score = ""
+	w.look(c)
+	w.look(b)
+	for _, name := range []string{"d", "c", "b"} {
+		w.unlock(w.ops[name])
+	}
+	in := w.input()
+	in.SecondClass = fault
+	return slices.ContainsFunc(check.Check(in).Violations, func(v check.Violation) bool { return v.Guarantee == "G2" })
+}
+
 // A server that is killed may not have told the last who joined of their places. Those who joined earlier know theirs.
 func TestRestartMayLoseARecentQueuePosition(t *testing.T) {
-	for between, broken := range map[int64]bool{1: false, 300: true} {
-		w := newWorld()
-		w.of("", history.Fault, nil)
-		w.lock("a", "k", "p1", 1000, false)
-		b := w.lock("b", "k", "p2", 500, false)
-		w.pass(between)
-		c := w.lock("c", "k", "p1", 500, false)
+	restart := func(w *world) {
 		w.begin()
 		w.entry(aof.Restarted)
 		w.key("k").holder, w.key("k").queue, w.fence = "", nil, noFence
-		w.lock("d", "k", "p1", 500, false)
-		b.score = ""
-		w.look(c)
-		w.look(b)
-		for _, name := range []string{"d", "c", "b"} {
-			w.unlock(w.ops[name])
-		}
-		in := w.input()
-		in.SecondClass = check.SecondClass{Restart: true}
-		isOfOrder := func(v check.Violation) bool { return v.Guarantee == "G2" }
-		require.Equal(t, broken, slices.ContainsFunc(check.Check(in).Violations, isOfOrder), "b joined %d ms before c", between)
+	}
+	for between, broken := range map[int64]bool{1: false, 300: true} {
+		require.Equal(t, broken, rejoinBreaksOrder(between, check.SecondClass{Restart: true}, restart), "b joined %d ms before c", between)
 	}
 }
 
@@ -273,25 +281,11 @@ func TestFlushMayLoseAQueuePositionThatWasNotLearned(t *testing.T) {
 		cut     string
 		broken  bool
 	}{{1, "p2", false}, {1, "p1", true}, {300, "p2", true}} {
-		w := newWorld()
-		w.of("", history.Fault, nil)
-		w.lock("a", "k", "p1", 1000, false)
-		b := w.lock("b", "k", "p2", 500, false)
-		w.pass(test.between)
-		c := w.lock("c", "k", "p1", 500, false)
-		w.flush()
-		w.of(test.cut, history.Cut, nil)
-		w.lock("d", "k", "p1", 500, false)
-		b.score = ""
-		w.look(c)
-		w.look(b)
-		for _, name := range []string{"d", "c", "b"} {
-			w.unlock(w.ops[name])
+		flush := func(w *world) {
+			w.flush()
+			w.of(test.cut, history.Cut, nil)
 		}
-		in := w.input()
-		in.SecondClass = check.SecondClass{Flush: true}
-		isOfOrder := func(v check.Violation) bool { return v.Guarantee == "G2" }
-		require.Equal(t, test.broken, slices.ContainsFunc(check.Check(in).Violations, isOfOrder), "%+v", test)
+		require.Equal(t, test.broken, rejoinBreaksOrder(test.between, check.SecondClass{Flush: true}, flush), "%+v", test)
 	}
 }
 
