@@ -241,9 +241,9 @@ func (m *mix) flush(r *rand.Rand) {
 
 // replaceData loses writes.
 func (m *mix) replaceData(s *server, entries map[string]*entry) {
+	m.losses = append(m.losses, loss{at: m.now(), guarded: m.guarded, had: s.store.entries})
 	s.store.entries = make(map[string]*entry)
 	maps.Copy(s.store.entries, entries)
-	m.losses = append(m.losses, loss{at: m.now(), guarded: m.guarded})
 	m.limit = m.storedLimit()
 	m.limitsHeld = append(m.limitsHeld, limitHeld{m.now(), m.limit})
 }

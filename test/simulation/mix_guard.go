@@ -111,9 +111,16 @@ func (m *mix) checkHeldBack(c *claim) {
 // even if that has been told. One that lets go of a key that it still has is not protected.
 func (m *mix) protectedUntil(t *holding) time.Duration {
 	forgotten := t.loss != nil && !errors.Is(t.loss, redislock.ErrBroken) && len(t.keys) == 1 && t.until == t.over &&
-		t.over < min(t.expires-10*time.Millisecond, t.service.closed) && m.lostWrites(t.called, t.over)
+		t.over < min(t.expires-10*time.Millisecond, t.service.closed) && m.mayHaveForgotten(t)
 	if m.forgets && forgotten {
 		return t.expires
 	}
 	return t.until
+}
+
+// mayHaveForgotten reports whether the server that had a holder's key has lost writes during its last confirmed lease.
+// An earlier loss does not count: that lease shows that the holder had the key afterwards.
+func (m *mix) mayHaveForgotten(t *holding) bool {
+	from := max(t.called, t.expires-m.maxTTL())
+	return slices.ContainsFunc(m.losses, func(l loss) bool { return l.at >= from && l.at <= t.over && l.had[t.key] != nil })
 }

@@ -164,6 +164,7 @@ const (
 type loss struct {
 	at      time.Duration
 	guarded bool
+	had     map[string]*entry // the server's data until then
 }
 
 func (h *history) troubled(kind troubleKind, d time.Duration) {

@@ -32,6 +32,8 @@ func TestRegressionMixes(t *testing.T) {
 	} {
 		scenario(playMix).passes(t, "TestMixes", seed)
 	}
+	// A leader with a loss margin gives its key back early, long after a flush.
+	scenario(playGuardedMix).passes(t, "TestGuardedMixes", 1799065763)
 }
 
 // The losses of those mixes are real: without the guard they lead to a second holder.
