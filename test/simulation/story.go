@@ -119,7 +119,7 @@ func (c command) String() string {
 		case "extend":
 			return fmt.Sprintf("extend %s of %s to %s", keys[0], args[0], args[1])
 		default:
-			return fmt.Sprintf("%s %v %q", name, keys[:min(1, count)], args)
+			return fmt.Sprintf("%s %s %q", name, strings.Join(keys[:min(1, count)], ""), args)
 		}
 	default:
 		return strings.Join(c, " ")
