@@ -118,8 +118,8 @@ func (m *mix) protectedUntil(t *holding) time.Duration {
 	return t.until
 }
 
-// mayHaveForgotten reports whether the server that had a holder's key has lost writes during its last confirmed lease.
-// An earlier loss does not count: that lease shows that the holder had the key afterwards.
+// mayHaveForgotten reports whether the server that had a holder's key has lost writes within maxTTL before the
+// holder's ValidUntil. No lease that an earlier loss took lasts that long.
 func (m *mix) mayHaveForgotten(t *holding) bool {
 	from := max(t.called, t.expires-m.maxTTL())
 	return slices.ContainsFunc(m.losses, func(l loss) bool { return l.at >= from && l.at <= t.over && l.had[t.key] != nil })
