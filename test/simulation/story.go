@@ -91,7 +91,7 @@ func (c command) String() string {
 	switch name := strings.ToLower(c[0]); name {
 	case "eval", "evalsha":
 		count := integer(c[2])
-		keys, args := c[3:3+count], c[3+count:]
+		keys, args := []string(c[3:3+count]), []string(c[3+count:]) // no commands: either may be empty
 		name = scriptName(c[1])
 		switch name {
 		case "acquire":
@@ -119,7 +119,7 @@ func (c command) String() string {
 		case "extend":
 			return fmt.Sprintf("extend %s of %s to %s", keys[0], args[0], args[1])
 		default:
-			return fmt.Sprintf("%s %s %q", name, strings.Join(keys[:min(1, count)], ""), args)
+			return fmt.Sprintf("%s %s %q", name, strings.Join(keys[:min(1, count)], ""), strings.Join(args, " "))
 		}
 	default:
 		return strings.Join(c, " ")
