@@ -176,11 +176,13 @@ func (r *run) learnt(o *op) bool {
 		r.mayBeUnheard(o, gone) || r.regained(o, o.unlocked.At)
 }
 
-// regained reports whether a request from a caller's wait has got it the lost key again by that time. Redis then has its
-// value, and cannot tell it of the loss: see docs/limits.md.
+// regained reports whether a late copy of a caller's acquisition has got it the lost key again by that time. Redis then has
+// its value, and cannot tell it of the loss: see docs/limits.md. The file names no scripts, but every grant draws a token
+// in the step of its SET, whether the key was free or is handed over, and an extension draws none.
 func (r *run) regained(o *op, by int64) bool {
 	return slices.ContainsFunc(o.holds, func(h *aof.Hold) bool {
 		earliest, _ := r.span(h.Step)
-		return h.Step > o.hold.Step && earliest <= by
+		return h.Step > o.hold.Step && earliest <= by &&
+			slices.ContainsFunc(r.log.Draws, func(d aof.Draw) bool { return d.Step == h.Step })
 	})
 }

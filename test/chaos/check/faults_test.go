@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/test/chaos/aof"
@@ -97,40 +98,55 @@ func TestHolderMustLearnOfALoss(t *testing.T) {
 	}
 }
 
-// A request from the first holder's wait runs after the loss, and gets it the key again. That excuses an answer only if it
-// came later.
+// Redis sets the first holder's value again after the loss. That excuses an answer only if a late acquisition did it, and
+// the answer came later.
 func TestLossGoesUnseenIfTheKeyIsRegained(t *testing.T) {
-	for _, extends := range []bool{false, true} {
-		for _, inTime := range []bool{false, true} {
+	never := func(*world, *acquisition) {}
+	takesFreeKey := func(w *world, a *acquisition) { w.set(a); w.draw() }
+	isHandedKey := func(w *world, a *acquisition) {
+		w.entry("ZADD", queueOf("k"), "NX", "1", a.member())
+		w.begin()
+		w.entry("ZPOPMIN", queueOf("k"))
+		w.draw()
+		w.set(a)
+	}
+	drawsNoToken := func(w *world, a *acquisition) { w.set(a) }
+	for name, test := range map[string]struct {
+		before, after func(*world, *acquisition) // the answer
+		broken        bool
+	}{
+		"a late acquisition takes the free key": {takesFreeKey, never, false},
+		"a late acquisition joins the line":     {isHandedKey, never, false},
+		"it comes after the answer":             {never, takesFreeKey, true},
+		"another request takes the free key":    {drawsNoToken, never, true},
+		"an acquisition comes only after that":  {drawsNoToken, takesFreeKey, true},
+	} {
+		for _, extends := range []bool{false, true} {
 			w := newWorld()
 			a := w.lock("a", "k", "p1", 1000, false)
 			w.pass(10)
 			w.flush()
 			w.unlock(w.lock("b", "k", "p2", 1000, false))
-			regain := func() {
+			w.pass(10)
+			run := func(script func(*world, *acquisition)) {
 				w.pass(10)
 				w.begin()
-				w.set(a)
-				w.draw()
+				script(w, a)
 				w.pass(10)
 			}
-			if inTime {
-				regain()
-			}
+			ask, answer := history.Unlock, history.Unlocked
 			if extends {
-				w.event(history.Extend, a, nil)
-				w.event(history.Extended, a, nil)
+				ask, answer = history.Extend, history.Extended
 			}
-			w.event(history.Unlock, a, nil)
-			w.event(history.Unlocked, a, nil)
-			if !inTime {
-				regain()
-			}
+			w.event(ask, a, nil)
+			run(test.before)
+			w.event(answer, a, nil)
+			run(test.after)
 			in := w.input()
 			in.SecondClass.Flush = true
-			require.Equal(t, !inTime, slices.ContainsFunc(check.Check(in).Violations, func(v check.Violation) bool {
+			assert.Equal(t, test.broken, slices.ContainsFunc(check.Check(in).Violations, func(v check.Violation) bool {
 				return v.Checker == "unseen loss"
-			}), "extends: %t, regained in time: %t", extends, inTime)
+			}), "%s, extends: %t", name, extends)
 		}
 	}
 }
