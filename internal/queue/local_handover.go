@@ -221,7 +221,9 @@ func (be *Backend) passOn(g *lock.Group, now time.Time) {
 	case t.State() != lock.Held || h.holder != nil:
 		return
 	case len(g.Members) == 0:
-		if h.call == noCall {
+		// A call in flight can bring new members only if a local caller waits. If none does, the lease ends now, so that
+		// the last Unlock waits for the release: its process may exit next. cleanUp sends the release after the call.
+		if ln := t.currentLine(); h.call == noCall || ln == nil || ln.first() == nil {
 			t.End()
 			be.endJoinDelay(t.currentLine(), now)
 		}

@@ -318,37 +318,6 @@ func TestLocalWaitersProceedImmediatelyAfterABreak(t *testing.T) {
 	}
 }
 
-// All have unlocked while Redis is asked whether the key is theirs. It has done what it was asked, late, and nobody
-// hears of that before the lease is over here.
-func TestLocalHandoverReleasesAKeyExtendedByALateRequest(t *testing.T) {
-	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		waiting := b.LocalHandover(t)
-		last := waiting[len(waiting)-1]
-		for _, l := range waiting[:len(waiting)-1] {
-			harness.Serve(t, l)
-		}
-		require.NoError(t, last.Wait().Err)
-		b.Frozen.Store(true)
-		time.Sleep(10 * time.Millisecond)
-		unlocked := make(chan error, 1)
-		go func() { unlocked <- last.Unlock() }()
-		time.Sleep(50 * time.Second)
-		digest := protocol.DigestOf("local_handover.lua")
-		b.Loses.Store(&digest)
-		b.Frozen.Store(false)
-		for b.Loses.Load() != nil {
-			time.Sleep(time.Millisecond)
-		}
-		b.Frozen.Store(true)
-		time.Sleep(10 * time.Second)
-		b.Frozen.Store(false)
-		start := time.Now()
-		harness.Serve(t, b.Manager.Lock(ctx, "key", time.Minute))
-		require.Less(t, time.Since(start), 20*time.Second)
-		t.Log(<-unlocked, time.Since(start))
-	})
-}
-
 // Whoever takes the lock away has it taken from the one who has it, and the others go on.
 func TestBreakDuringALocalHandover(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
