@@ -126,7 +126,7 @@ func (t *truth) wasUnlocked(a *attempt, err error, took time.Duration) {
 	lost, notHeld := errors.Is(err, redislock.ErrLost), errors.Is(err, redislock.ErrNotHeld)
 	owner := a.owner()
 	switch {
-	case err == nil && !a.ghost && a.process.crowded && a.key.owner == owner: // it is passed on, or soon released
+	case err == nil && !a.ghost && a.process.crowded && a.key.owner == owner && !a.wasLast(): // it is passed on, or soon released
 		t.net.at(t.now()+slack, func() {
 			if a.key.owner == owner && !owner.begun && t.calm(a.over) {
 				t.story.violation("G8: Unlock of %s has returned nil, and %s still owns %s", a, owner, a.key.name)

@@ -146,6 +146,15 @@ func (a *attempt) whenOver() time.Duration {
 	return over
 }
 
+// wasLast reports whether no other caller of the attempt's process waited for its key, or held it, when it was unlocked. Its
+// Unlock then has to wait for the release, even if a local handover's call is in flight.
+func (a *attempt) wasLast() bool {
+	return !slices.ContainsFunc(a.key.attempts, func(x *attempt) bool {
+		wasThere := x.called <= a.over && (x.over == 0 || x.over >= a.over)
+		return x != a && x.process == a.process && !x.try && wasThere
+	})
+}
+
 // isPassed reports whether an attempt is overtaken by the caller that is now granted its key: the attempt was taken out
 // of the line to get the lock under another's owner value, and is still waiting.
 //
