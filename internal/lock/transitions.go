@@ -74,6 +74,11 @@ func (l *Lock) granted(now time.Time) {
 		l.session.granted(l)
 	}
 	l.reportHeld(now)
+	// The grant was learned within the loss margin. The timer would race with the caller, who could begin a step that
+	// outlasts the lease, and with a top-up of the lost lock (G7).
+	if l.untilMargin(now) <= 0 {
+		l.loseByExpiry()
+	}
 	l.settle(Result{Token: l.Token, ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 }
 
