@@ -292,3 +292,19 @@ func TestLateTurnKeepsALeaseThatAnOperatorHasProlonged(t *testing.T) {
 		require.NoError(t, l.Unlock())
 	})
 }
+
+func TestRefusedTopUpIsTriedAgain(t *testing.T) {
+	withLateTurn(t, func(t *testing.T, p *lateTurn) {
+		var refused atomic.Bool
+		p.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if harness.IsScript(cmds[0], "extend.lua") && !refused.Swap(true) {
+				harness.AsIfWritten(cmds)
+				return harness.FailAll(cmds, harness.ErrorReply("ERR refused"))
+			}
+			return next(ctx, cmds)
+		}))
+		l := p.lock(t, lateTTL, lateStall)
+		p.requireLastsOneTTL(t, time.Now(), l)
+		require.True(t, refused.Load())
+	})
+}

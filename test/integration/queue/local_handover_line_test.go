@@ -3,6 +3,7 @@ package queue
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -184,12 +185,20 @@ func TestLocalHandoverKeepsTheOrderDuringARecheck(t *testing.T) {
 	}
 }
 
+// loadConvertScript spares the next downgrade a round trip, which would hide that it was sent too early.
+func loadConvertScript(t *testing.T, b *harness.Bubble) {
+	l := harness.Acquire(t, b.Manager, "warm", time.Minute)
+	require.NoError(t, l.Downgrade(ctx))
+	require.NoError(t, l.Unlock())
+}
+
 // The holder downgrades while the writers behind it are out of the queue, or are being taken out. A reader that came after
 // them must not be let in (G20).
 func TestDowngradeLetsNoReaderOvertakeLocalWaiters(t *testing.T) {
 	for name, takenOut := range map[string]bool{"being taken out": false, "taken out": true} {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				loadConvertScript(t, b)
 				holder, writers := b.Queue(t, 4)
 				reader := b.Another(t).Manager.RLock(ctx, "key", time.Minute)
 				synctest.Wait()
@@ -230,5 +239,25 @@ func TestDowngradeBehindASilentHandoverRequest(t *testing.T) {
 		synctest.Wait()
 		harness.RequireWaiting(t, reader)
 		harness.RequireServedInOrder(t, append(writers, reader))
+	})
+}
+
+// The request that puts the writers back is refused. The downgrade that has waited for it is sent all the same.
+func TestDowngradeBehindAFailedHandoverRequest(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		writers := b.LocalHandover(t)
+		var refused atomic.Bool
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			if !harness.IsScript(cmds[0], "local_handover.lua") {
+				return next(ctx, cmds)
+			}
+			refused.Store(true)
+			harness.AsIfWritten(cmds)
+			return harness.FailAll(cmds, harness.ErrorReply("ERR refused"))
+		}))
+		harness.RequireTakesAtMost(t, time.Second, func() { require.NoError(t, writers[0].Downgrade(ctx)) })
+		require.True(t, refused.Load())
+		harness.RequireWaiting(t, writers[1:]...)
+		harness.RequireServedInOrder(t, writers)
 	})
 }
