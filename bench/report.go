@@ -123,7 +123,7 @@ func (d *document) table(head []string, rows [][]string) {
 	}
 	d.WriteByte('\n')
 	if strings.Contains(strings.Join(slices.Concat(rows...), ""), saturationMark) {
-		d.text("%s In some rounds, %s.", saturationMark, saturation)
+		d.text("%s Near or past overload: in some rounds, %s.", saturationMark, saturation)
 	}
 }
 

@@ -379,7 +379,7 @@ func TestOneSaturatedRoundMarksItsCellsInEveryTable(t *testing.T) {
 	add(2, 9000)
 	for _, page := range pages() {
 		require.Regexp(t, `\| (84|84 \(84–84\)|84,000 µs)† \|`, page)
-		require.Contains(t, page, "|\n\n† In some rounds, the median wait for a free key exceeded its round trips by over 2.5 ms.\n")
+		require.Contains(t, page, "|\n\n† Near or past overload: in some rounds, the median wait for a free key exceeded its round trips by over 2.5 ms.\n")
 	}
 	require.Contains(t, r.report(), "| 84,000 µs† | 84,000 µs† |")
 	require.Regexp(t, `saturated +saturated\n`, r.figures())
