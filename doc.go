@@ -5,6 +5,7 @@
 //
 //	manager, err := redislock.NewLockManager(client) // a go-redis client
 //	…
+//	defer manager.Close()
 //	err = manager.Do(ctx, "order:42", 10*time.Second, func(ctx context.Context) error {
 //		return ship(ctx) // ctx ends if the lock is lost
 //	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
@@ -37,9 +38,9 @@
 //
 // # Stopping
 //
-// A service that is asked to stop calls [LockManager.Shutdown], which turns away waiters and new calls, and waits until
-// all locks are released. [LockManager.Close] stops the manager at once, including the renewal of locks that are in
-// use. Both are optional: an idle manager holds nothing, with the few exceptions that [LockManager] lists.
+// Call [LockManager.Shutdown] or [LockManager.Close] [before the process exits], or a key can stay taken for its TTL.
+// Shutdown turns away waiters and new calls, and waits until all locks are released. Close stops the manager at once,
+// including the renewal of locks that are in use.
 //
 // # Guarantees
 //
@@ -68,6 +69,7 @@
 // The manual lists all [guarantees] and [limits], and compares the [topologies]: Redis Cluster, Sentinel, and a quorum
 // of several masters ([NewQuorumManager]).
 //
+// [before the process exits]: https://github.com/redislock/redislock/blob/main/docs/calls.md#before-a-process-exits
 // [checklist]: https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production
 // [crowded keys]: https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys
 // [guarantees]: https://github.com/redislock/redislock/blob/main/docs/guarantees.md

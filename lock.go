@@ -29,7 +29,7 @@ func (l *Lock) in() *lock.Lock {
 
 // Wait blocks until the acquisition succeeds or fails, and returns the outcome. The acquisition fails when the context
 // passed to [LockManager.Lock] ends, [WithWaitTimeout] expires, or the manager is closed. Wait returns the same result on
-// every call, from any number of goroutines.
+// every call, from any number of goroutines. A lock that it reports as acquired may be lost already: see [WithLossMargin].
 func (l *Lock) Wait() Result { return Result(l.in().Wait()) }
 
 // Settled returns a channel that is closed when [Lock.Wait] would not block: the lock was
@@ -104,9 +104,9 @@ func (l *Lock) Extend(ctx context.Context, ttl time.Duration) error { return l.i
 // Unlock does no harm and returns [ErrNotHeld]. If the lock was lost, the error matches both ErrNotHeld and [ErrLost].
 //
 // When callers of this manager hand the lock over among themselves, Unlock returns as soon as the next one holds it,
-// and Redis may be informed later: see [WithoutLocalHandover]. Otherwise Unlock waits for Redis to confirm, for at most
-// one TTL or 10 s, whichever is shorter. It takes no context, because a release must go through even if the caller's
-// context has ended.
+// and Redis may be informed later: see [WithoutLocalHandover]. Otherwise, and for the last of those callers, Unlock waits
+// for Redis to confirm, for at most one TTL or 10 s, whichever is shorter. It takes no context, because a release must go
+// through even if the caller's context has ended.
 //
 // Unlock returns the network error if several attempts fail to reach Redis, and [context.DeadlineExceeded] if Redis does
 // not answer in time; the manager keeps trying at least until the lease runs out. After a lost reply, Unlock returns nil

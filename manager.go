@@ -19,14 +19,17 @@ import (
 // connection is stuck. Another goroutine listens to Redis from the first time a caller has to wait. In a cluster, these
 // numbers apply to each master.
 //
-// An idle manager holds nothing: at most 30 s after its last lock, waiter and request, it has no goroutine, timer or
-// subscription, and is garbage once the program drops it. Its next call starts what it needs. So [LockManager.Close] is
-// optional. That also holds with [WithRestartGuard], whose checks end when the manager is garbage collected. A minimum
-// hold or the grace period of a break keeps a timer until it is over.
+// Call [LockManager.Close] or [LockManager.Shutdown] before the process exits: see
+// https://github.com/redislock/redislock/blob/main/docs/calls.md#before-a-process-exits.
 //
-// Close a manager that has an [Attacher], which may refer to it. Also close one whose client has a
-// StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its subscriptions, because that client would
-// leak them.
+// A process that goes on may drop an idle manager without Close. At most 30 s after its last lock, waiter and request,
+// the manager has no goroutine, timer or subscription. Its next call starts what it needs. It is garbage once the program
+// drops it, or up to a minute later after a failed connection. That also holds with [WithRestartGuard], whose checks end
+// when the manager is garbage collected. A minimum hold or the grace period of a break keeps a timer until it is over.
+//
+// Always close a manager that has an [Attacher], such as the observer of the otel module, which may refer to it. Also
+// close one whose client has a StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its subscriptions,
+// because that client would leak them.
 //
 // Share one manager instead of making one for each request, as each has connections of its own until it is idle. A process
 // with very many managers in use is warned once. If your platform restores processes from a snapshot, create the manager
@@ -49,6 +52,10 @@ type LockManager struct{ manager manager.Manager }
 //
 // NewLockManager returns at once, except with [KeyspaceRequired], where it takes up to 5 s to fail if Redis does not
 // answer. Otherwise nothing is sent before the first call, except the checks of [WithRestartGuard].
+//
+// The first call waits until the client has found its servers, so give it a deadline. A Sentinel client asks the Sentinels
+// in turn, each with its DialTimeout and retries: if all are down, the call can take tens of seconds to fail. A new cluster
+// client first asks the servers about the cluster: if any of those replies is lost, the first calls wait for its ReadTimeout.
 func NewLockManager(client redis.UniversalClient, opts ...Option) (*LockManager, error) {
 	m := new(LockManager)
 	return m.opened(m.manager.Open(client, opts, errorTypes))
@@ -161,8 +168,9 @@ var _ Doer = (*LockManager)(nil)
 
 // Do runs fn while holding the lock: it acquires the key as [LockManager.Lock] does, runs fn, and releases the lock. fn
 // receives a context from [Lock.Context], which is cancelled as soon as the lock is lost, with [Lock.Err] as the cause;
-// fn should then stop. Without [WithAutoRenew], that happens at most one ttl after fn begins, also if the manager has
-// made up for a late turn. fn can get the lock and its fencing token with [FromContext].
+// fn should then stop. Without [WithAutoRenew], that happens when the lease ends. This is usually within one ttl after
+// fn begins, also if the manager has made up for a late turn, but a delayed request of a local handover can prolong the
+// lease. fn can get the lock and its fencing token with [FromContext].
 //
 // When you serve requests, pass a [WithWaitTimeout] well below your caller's patience: see
 // https://github.com/redislock/redislock/blob/main/docs/calls.md#crowded-keys. If you nest locks, see [WithDeadlockTimeout].
@@ -244,13 +252,17 @@ func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shu
 // [Lock.Done] signals, and can still be unlocked. Close returns an error if it could not tell Redis that the waiters have
 // left; Redis then finds out when their turn comes.
 //
+// Close also waits for what goes on in the background after a call has returned: the cleanup of a cancelled or timed-out
+// wait, a release that a second [Lock.Unlock] did not wait for, and the late original of a resent request. So call it
+// before the process exits. If you close the Redis client, do that afterwards.
+//
 // Close takes at most 2 s. If Redis has not answered by then, the error matches [context.DeadlineExceeded]. Pending
 // requests are left to run into the client's timeouts, which takes 5 to 30 s with a [redis.Client]. If Redis executes
 // them late, within that time, their effects are undone. That is not possible once the process has exited, so a key
 // that was just being acquired may then stay taken for one TTL. Close also abandons a blocked observer after 1 s, and
 // reports that in its error.
 //
-// A service that stops while locks are in use should call [LockManager.Shutdown], which waits for them.
+// A service that stops while locks are in use should call [LockManager.Shutdown] with a deadline, which waits for them.
 func (m *LockManager) Close() error { return m.manager.Close() }
 
 // Format prints only the manager's owner name, whatever the verb, because its fields contain secret owner values.

@@ -170,8 +170,11 @@ const maxGuard = 100 * 24 * time.Hour
 // one process locks a key repeatedly. The order is the same, and each holder has its own fencing token.
 //
 // A local handover differs in these ways:
-//   - [Lock.Unlock] may return before Redis knows of the release. If the key was taken away in the meantime, that is noticed
-//     about 5 ms later, plus a round trip to find out why. At most the last holder gets [ErrLost], never the earlier ones.
+//   - [Lock.Unlock] may return before Redis knows of the release, but only if another caller of the manager waits for the
+//     key. If the key was taken away in the meantime, that is noticed about 5 ms later, plus a round trip to find out why.
+//     At most the last holder gets [ErrLost], never the earlier ones.
+//   - After some faults, a later waiter can overtake those that were to get the lock in memory: see
+//     https://github.com/redislock/redislock/blob/main/docs/guarantees.md#g20-local.
 //   - Holders that hand the lock over locally share one [Party.ID]: see [LockManager.Break].
 //   - The queue that [LockManager.Inspect] returns omits waiters that get the lock from another caller in their process
 //     within 50 ms.
@@ -214,6 +217,10 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 // lease by then, the lock counts as lost d before [Lock.ValidUntil]: [Lock.Done] closes, and its contexts end. The key
 // stays taken until the lease ends or the holder unlocks. d must be above 0, and at most a third of the TTL. Default: a
 // few milliseconds. ValidUntil itself is about 1 % of the TTL before the key expires.
+//
+// If the manager learns so late of a lock on one key that less than d of its lease is left, the lock is lost before the
+// caller is told, and is not extended. [Lock.Wait] reports it as acquired, but Done is closed already, and [Lock.Err]
+// matches [ErrLost]. [LockManager.Do] runs its function with a cancelled context, so check that before the first step.
 //
 // The price is that the lock survives only a shorter outage of Redis. To make up for some of that, [WithAutoRenew] renews it
 // more often: every (TTL - d) / 3. The margin does not help if the key is deleted or broken, or if the process is paused.
