@@ -30,6 +30,7 @@ func Example() {
 		log.Fatal(err)
 	}
 	if _, err := provider.Up(context.Background()); err != nil {
+		locks.Close() // log.Fatal skips deferred calls
 		log.Fatal(err)
 	}
 }

@@ -31,6 +31,7 @@ func Example() {
 	}
 	defer m.Close()
 	if err := m.Up(); err != nil && !errors.Is(err, migrate.ErrNoChange) {
+		locks.Close() // log.Fatal skips deferred calls
 		log.Fatal(err)
 	}
 }
