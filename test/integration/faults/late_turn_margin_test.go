@@ -76,6 +76,22 @@ func TestFreeKeyWithinTheLossMarginIsLostFirst(t *testing.T) {
 	})
 }
 
+// The timer may also lose one of the keys before the call has them all, which fails the call.
+func TestSeveralKeysWithinTheLossMarginAreLostFirst(t *testing.T) {
+	withLateTurn(t, func(t *testing.T, p *lateTurn) {
+		for range marginRaces {
+			p.stall(marginStall)
+			l, err := p.Manager.TryLockAll(ctx, []string{"key", "other"}, marginTTL, withMargin)
+			if err == nil {
+				err = l.Err()
+				require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
+			}
+			require.ErrorIs(t, err, redislock.ErrLost)
+			time.Sleep(marginTTL)
+		}
+	})
+}
+
 func TestTurnJustBeforeTheLossMarginIsMadeUpFor(t *testing.T) {
 	withLateTurn(t, func(t *testing.T, p *lateTurn) {
 		l := p.lock(t, marginTTL, marginStall-400*time.Millisecond, withMargin)
