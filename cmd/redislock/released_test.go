@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released up to 4a4f954f. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to dd460ab4. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()

@@ -17,7 +17,7 @@ const format0 = "8fb6be4"
 // format1 lists the releases that have today's format, the oldest first.
 var format1 = []string{
 	"8db097d", "48f6ff0", "00dfb2a", "b8fc86c", "997c68e", "88189bc", "37b0316b", "c3c465bb", "c9e1fba9", "b4a06f1a", "d84456e2", "2185a699",
-	"4a4f954f",
+	"4a4f954f", "dd460ab4",
 }
 
 // releases lists all of them.
