@@ -290,18 +290,34 @@ func TestRestartMayLoseARecentQueuePosition(t *testing.T) {
 	}
 }
 
-// A flush loses a place only if the waiter had just joined, and a request of its process got no answer.
+// A flush loses a place only if the waiter had just joined, and a request of its process got no answer. The time for which
+// a process stood still does not count.
 func TestFlushMayLoseAQueuePositionThatWasNotLearned(t *testing.T) {
 	for _, test := range []struct {
-		between int64
+		between int64 // ms from the waiter's join to the last one
+		before  int64 // from that to the flush
+		stalled int64 // of these
+		lasts   int64 // from the flush to the cut
 		cut     string
 		broken  bool
-	}{{1, "p2", false}, {1, "p1", true}, {300, "p2", true}} {
+	}{
+		{between: 1, cut: "p2"},
+		{between: 1, cut: "p1", broken: true},
+		{between: 300, cut: "p2", broken: true},
+		{before: 800, cut: "p2"},
+		{before: 5000, cut: "p2", broken: true},
+		{before: 5000, stalled: 4500, cut: "p2"},
+		{before: 5000, stalled: 1000, cut: "p2", broken: true},
+		{lasts: 5000, cut: "p2"},
+	} {
 		flush := func(w *world) {
+			w.pass(test.before)
+			w.of("p2", history.Stall, func(e *history.Event) { e.Took = test.stalled * 1e6 })
 			w.flush()
+			w.pass(test.lasts)
 			w.of(test.cut, history.Cut, nil)
 		}
-		require.Equal(t, test.broken, rejoinBreaksOrder(test.between, check.SecondClass{Flush: true}, flush), "%+v", test)
+		assert.Equal(t, test.broken, rejoinBreaksOrder(test.between, check.SecondClass{Flush: true}, flush), "%+v", test)
 	}
 }
 

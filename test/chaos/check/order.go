@@ -3,6 +3,7 @@ package check
 import (
 	"container/heap"
 	"strings"
+	"time"
 
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/test/chaos/aof"
@@ -117,9 +118,9 @@ func (l *line) apply(f *aof.Fact) {
 			}
 		}
 		l.lost()
-	case aof.Flush: // a slow flush holds back the answers to the last joins, and their clients may time out
+	case aof.Flush:
 		for _, w := range l.waiters {
-			w.untold = w.untold || l.joinedLately(w) && w.op != nil && w.op.process.cutBetween(w.op.waits())
+			w.untold = w.untold || l.joinedLately(w) && l.mayBeUnanswered(w, f.Step)
 		}
 		l.lost()
 	case aof.QueueEnd:
@@ -129,6 +130,19 @@ func (l *line) apply(f *aof.Fact) {
 
 // joinedLately reports whether the waiter is among the last that joined. A score is the time of joining, in µs.
 func (l *line) joinedLately(w *waiter) bool { return l.last-w.score < float64(l.Slack.Microseconds()) }
+
+// mayBeUntold is how long a waiter may go without learning its place from a Redis that answers. The workers' shorter
+// timeout is 0.3 s, and a failed request is resent within 0.5 s. A silent one is copied after 0.25 s, or at first 1 s.
+const mayBeUntold = time.Second
+
+// mayBeUnanswered reports whether the waiter's join may have been without an answer when a flush began. A slow flush holds
+// back the answers to the last joins, however long it takes, and their clients may time out.
+func (l *line) mayBeUnanswered(w *waiter, flush int) bool {
+	joined := l.mono(int64(w.score) / 1000)
+	began, _ := l.span(flush)
+	return began-joined <= int64(mayBeUntold+l.Slack)+l.pauses.overlap(joined, began) &&
+		w.op != nil && w.op.process.cutBetween(w.op.waits())
+}
 
 func (l *line) join(f *aof.Fact, w *waiter) {
 	if w != nil {
