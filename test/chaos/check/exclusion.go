@@ -177,12 +177,22 @@ func (r *run) learnt(o *op) bool {
 }
 
 // regained reports whether a late copy of a caller's acquisition has got it the lost key again by that time. Redis then has
-// its value, and cannot tell it of the loss: see docs/limits.md. The file names no scripts, but every grant draws a token
-// in the step of its SET, whether the key was free or is handed over, and an extension draws none.
+// its value, and cannot tell it of the loss: see docs/limits.md.
 func (r *run) regained(o *op, by int64) bool {
 	return slices.ContainsFunc(o.holds, func(h *aof.Hold) bool {
 		earliest, _ := r.span(h.Step)
-		return h.Step > o.hold.Step && earliest <= by &&
-			slices.ContainsFunc(r.log.Draws, func(d aof.Draw) bool { return d.Step == h.Step })
+		return h.Step > o.hold.Step && earliest <= by && r.isAcquired(h)
 	})
+}
+
+// isAcquired reports whether a hold began with an acquisition. The file names no scripts, but an acquisition draws a token,
+// and an extension draws none. A script draws in the step of its SET, and begins with INCR. A claim is followed by INCRBY.
+func (r *run) isAcquired(h *aof.Hold) bool {
+	if slices.ContainsFunc(r.log.Draws, func(d aof.Draw) bool { return d.Step == h.Step }) {
+		return true
+	}
+	next := slices.IndexFunc(r.Entries, func(e aof.Entry) bool {
+		return e.Step > h.Step && (e.Args[0] == "INCR" || e.Args[0] == "INCRBY")
+	})
+	return next >= 0 && r.Entries[next].Args[0] == "INCRBY"
 }

@@ -110,6 +110,12 @@ func TestLossGoesUnseenIfTheKeyIsRegained(t *testing.T) {
 		w.draw()
 		w.set(a)
 	}
+	claims := func(w *world, a *acquisition) {
+		w.set(a)
+		w.begin()
+		w.fence++
+		w.entry("INCRBY", "redislock:fence", "1")
+	}
 	drawsNoToken := func(w *world, a *acquisition) { w.set(a) }
 	for name, test := range map[string]struct {
 		before, after func(*world, *acquisition) // the answer
@@ -117,6 +123,7 @@ func TestLossGoesUnseenIfTheKeyIsRegained(t *testing.T) {
 	}{
 		"a late acquisition takes the free key": {takesFreeKey, never, false},
 		"a late acquisition joins the line":     {isHandedKey, never, false},
+		"a late claim takes the free key":       {claims, never, false},
 		"it comes after the answer":             {never, takesFreeKey, true},
 		"another request takes the free key":    {drawsNoToken, never, true},
 		"an acquisition comes only after that":  {drawsNoToken, takesFreeKey, true},
