@@ -256,7 +256,10 @@ func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shu
 // wait, a release that a second [Lock.Unlock] did not wait for, and the late original of a resent request. So call it
 // before the process exits. If you close the Redis client, do that afterwards.
 //
-// Close takes at most 2 s. If Redis has not answered by then, the error matches [context.DeadlineExceeded]. Pending
+// Close gives up a release that keeps failing, which Shutdown would retry. For a cancelled wait with [WithValue], it can
+// miss a grant that is on its way. In both cases the key stays taken until its lease ends.
+//
+// Close takes at most 2 s. If Redis has not answered by then, the error may match [context.DeadlineExceeded]. Pending
 // requests are left to run into the client's timeouts, which takes 5 to 30 s with a [redis.Client]. If Redis executes
 // them late, within that time, their effects are undone. That is not possible once the process has exited, so a key
 // that was just being acquired may then stay taken for one TTL. Close also abandons a blocked observer after 1 s, and
