@@ -319,6 +319,7 @@ func (a *actor) lead() {
 	} else {
 		err = uses(a.manager.Lead)(ctx, bossKey, m.scale, func(ctx context.Context) error { term(ctx); return nil }, opts...)
 	}
+	m.locked(func() { m.campaigns = append(m.campaigns, campaign{called, m.now()}) })
 	m.tell("%s has campaigned: %v", a, err)
 	if err != nil && !isOfContext(err) && !errors.Is(err, redislock.ErrClosed) {
 		m.violation("answer: the campaign of %s ends with %v", a, err)

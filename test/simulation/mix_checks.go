@@ -327,10 +327,19 @@ func (m *mix) checkLapse(l lapse) {
 	}) {
 		return // Close does not wait for a refusal to end
 	}
+	// The cleanup of a wait that has failed may have met trouble, and not have been sent again yet.
+	mayBeGivenBack := func(called, answered time.Duration) bool {
+		return m.afterCalm(answered, prompt) > l.at && !m.calm(called, l.at)
+	}
+	wasHeld := slices.ContainsFunc(m.claims, func(c *claim) bool { return slices.Contains(c.values, l.value) })
+	if l.key == m.prefix+bossKey && !wasHeld &&
+		slices.ContainsFunc(m.campaigns, func(c campaign) bool { return mayBeGivenBack(c.called, c.answered) }) {
+		return
+	}
 	for _, c := range m.claims {
 		switch {
 		case !slices.Contains(c.keys, l.key):
-		case c.lock == nil && m.afterCalm(c.answered, prompt) > l.at && !m.calm(c.called, l.at): // may be given back yet
+		case c.lock == nil && mayBeGivenBack(c.called, c.answered):
 			return
 		case c.lock == nil || !shared && !c.vague && !slices.Contains(c.values, l.value):
 		case c.kept && (shared || l.set <= c.over), m.afterCalm(c.over, prompt) > l.at:

@@ -14,6 +14,7 @@ type history struct {
 	busy  []string // who is in which act
 
 	claims     []*claim
+	campaigns  []campaign
 	holdings   []*holding
 	breaks     []*breaking
 	handles    []*handle
@@ -84,6 +85,9 @@ type claim struct {
 }
 
 func (c *claim) String() string { return c.name }
+
+// A campaign is a call of Lead, or the run of an Elector, that has returned. Only its terms are claims.
+type campaign struct{ called, answered time.Duration }
 
 // A holding is the time for which a caller believes to hold one key in one mode.
 type holding struct {
