@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270104103808-2cabb906fc03
+	github.com/redislock/redislock v0.0.0-20270104171528-4f6438ecf388
 	github.com/redislock/redislock/ui v0.0.0-20270104103812-740d7461bded
 )
 
