@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104171528-4f6438ecf388
-	github.com/redislock/redislock/ui v0.0.0-20270104103812-740d7461bded
+	github.com/redislock/redislock/ui v0.0.0-20270104180301-85a968e02b2e
 )
 
 require (
