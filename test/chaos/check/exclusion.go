@@ -107,7 +107,17 @@ func (r *run) takenAway(before, after *op) bool {
 			return true
 		}
 	}
+	if r.SecondClass.Failover && after.outlives(before.hold.Lost) {
+		return true
+	}
 	return r.bySecondClass(before.hold) && before.hold.EndStep <= after.hold.Step
+}
+
+// outlives reports whether the caller's key expired in a lost history, while the new master extended it.
+func (o *op) outlives(fork *aof.Fork) bool {
+	return fork != nil && o.hold.Cut == fork && o.hold.End == aof.Unlink && slices.ContainsFunc(o.holds, func(h *aof.Hold) bool {
+		return h.Step == fork.Rewound && h.Last() > o.hold.Last()
+	})
 }
 
 // twoMasters reports whether two servers may have both acted as master at that time, because of a fault that the run

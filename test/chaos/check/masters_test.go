@@ -114,6 +114,38 @@ func TestOverlapAcrossTwoMastersIsExcusedByAFailover(t *testing.T) {
 	verify(t, in, "G1", "belief windows", true)
 }
 
+// The holder has moved on to the new master. The replaced one hears of no extension, and grants the key when it expires.
+func TestGrantOfAReplacedMasterMayOverlapAnExtensionOfTheNewOne(t *testing.T) {
+	for _, extended := range []bool{true, false} {
+		w := newWorld()
+		first := w.lock("first", "k", "p1", 50, false)
+		forked, fence, until := w.now, w.fence, w.key("k").deadline
+		w.begin()
+		w.entry(aof.Forked)
+		w.now += 60e6 // without telling first of a loss
+		w.unlock(w.lock("x", "k", "p2", 1000, false))
+		over := w.now
+		w.begin()
+		w.entry(aof.Rewound, strconv.FormatInt(w.wall(), 10))
+
+		w.now, w.fence = forked, fence
+		*w.key("k") = lockKey{holder: "first", deadline: until}
+		w.pass(10)
+		entries := len(w.entries)
+		w.extend(first, 200)
+		if !extended { // the holder believes in an extension that no server has made
+			w.entries = w.entries[:entries]
+		}
+		w.now = over
+		w.pass(200)
+		w.unlock(first)
+		in := w.input()
+		verify(t, in, "G1", "belief windows", true)
+		in.SecondClass = check.SecondClass{Failover: true}
+		verify(t, in, "G1", "belief windows", !extended)
+	}
+}
+
 func TestUnreplicatedGrantIsAViolationIfReplicasAreRequired(t *testing.T) {
 	w, x, y, _ := twoMasters()
 	w.unlock(x)
