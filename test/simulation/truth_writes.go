@@ -229,7 +229,9 @@ func (t *truth) wasProlonged(key, value string, expires int64) {
 		return
 	}
 	when := t.server.when(expires)
-	if when < k.expires {
+	// A renewal cuts a lease that a clock which was set back has made seconds too long. checkValidity sees that enough is left.
+	cutsInflation := c.script == "extend" && t.now() < t.behind && k.expires-when > time.Second
+	if when < k.expires && !cutsInflation {
 		t.story.violation("the lease of %s is shortened", k.owner)
 	}
 	k.expires = when
