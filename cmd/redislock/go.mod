@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104192952-db9d7ed75525
-	github.com/redislock/redislock/ui v0.0.0-20270104180301-85a968e02b2e
+	github.com/redislock/redislock/ui v0.0.0-20270104192953-c40a270de79a
 )
 
 require (
