@@ -19,6 +19,7 @@ import (
 type descendants struct {
 	command proc
 	self    int
+	session int
 	guard   int
 	stop    chan struct{}
 	stopped chan struct{}
@@ -37,6 +38,7 @@ func commandAttributes() *syscall.SysProcAttr {
 // trackDescendants is called while the command waits at the gate, and thus has started nothing.
 func trackDescendants(command, guard int) *descendants {
 	d := &descendants{self: os.Getpid(), guard: guard, stop: make(chan struct{}), stopped: make(chan struct{}), wires: make(map[int]*tripwire)}
+	d.session, _ = unix.Getsid(0)
 	d.command, _ = readProc(command)
 	d.command.id = command
 	d.wire(command)
@@ -52,7 +54,7 @@ func trackDescendants(command, guard int) *descendants {
 // another while the list was made.
 func (d *descendants) list() (all []descendant) {
 	for _, p := range findFamilies(d.self, d.isRoot) {
-		all = append(all, descendant{p.id, p.group})
+		all = append(all, descendant{id: p.id, group: p.group, name: p.name, daemon: p.session != d.session, zombie: p.zombie})
 	}
 	return all
 }

@@ -253,3 +253,36 @@ func TestLeftoversOutsideTheProcessGroupFinishToo(t *testing.T) {
 	require.Equal(t, "left\nfinished\n", p.output(0))
 	require.Empty(t, p.errOut.String())
 }
+
+// leavesDaemon starts a daemon, which runs until it is terminated. A child that it never reaps stays in the command's group.
+const leavesDaemon = `(true & exec setsid sh -c 'echo $$ >"$0"; exec sleep 100' "$0") & until [ -s "$0" ]; do sleep 0.01; done; `
+
+func TestADaemonThatIsTerminatedCausesOnlyAWarning(t *testing.T) {
+	s, _, client := serve(t)
+	for _, command := range []string{"run", "lead"} {
+		p := s.start(t, command, "-q", "key", "--", "sh", "-c", leavesDaemon, filepath.Join(t.TempDir(), "pid"))
+		p.output(0)
+		require.Equal(t, "redislock: "+errLeftovers.Error()+"\n", p.errOut.String())
+		require.True(t, free(t, client, "key"))
+	}
+}
+
+func TestADaemonLastsAsLongAsTheStepsAndNoLonger(t *testing.T) {
+	s, _, _ := serve(t)
+	p := s.start(t, "run", "key", "--", "sh", "-c", leavesDaemon+leaving(":", `sleep 1; kill -0 $(cat "$0") && echo served`), filepath.Join(t.TempDir(), "pid"))
+	require.Equal(t, "left\nserved\n", p.output(0))
+}
+
+func TestAStepThatIsTerminatedIsNamedWithoutItsArguments(t *testing.T) {
+	s, _, _ := serve(t)
+	for _, step := range []string{"sleep 12345", "timeout 12345 sleep 12345"} { // timeout makes a group, but no session
+		name, _, _ := strings.Cut(step, " ")
+		p := s.start(t, "run", "--grace", "50ms", "key", "--", "sh", "-c",
+			leavesDaemon+step+` & until [ "$(cat /proc/$!/comm)" = "$1" ]; do sleep 0.01; done; echo $!; cat "$0"`, filepath.Join(t.TempDir(), "pid"), name)
+		id, daemon := p.line(), p.line()
+		p.output(codeUnfinished)
+		require.Contains(t, p.errOut.String(), name+" (pid "+id+")")
+		require.NotContains(t, p.errOut.String(), "(pid "+daemon+")")
+		require.NotContains(t, p.errOut.String(), "sleep 12345")
+	}
+}

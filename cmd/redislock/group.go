@@ -27,6 +27,8 @@ type group struct {
 	terminated   atomic.Bool // the process group was sent SIGTERM
 	interrupted  atomic.Bool // after a signal, what the command leaves behind is not waited for
 	missedSIGINT atomic.Bool // SIGINT came after the command had exited
+
+	stopSignal atomic.Int32 // the last signal that asked the job to end, as opposed to reload; 0 if none
 }
 
 // A family keeps track of a command's processes, as far as the system allows.
@@ -211,4 +213,9 @@ func (g *group) outcome() *exit {
 func endedBy(sig syscall.Signal) *exit { return &exit{code: codeSignal + int(sig), signal: sig} }
 
 // A descendant is a process that the command has started, directly or not.
-type descendant struct{ id, group int }
+type descendant struct {
+	id, group int
+	name      string
+	daemon    bool // it is in another session than the command
+	zombie    bool
+}

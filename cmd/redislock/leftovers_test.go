@@ -4,6 +4,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"syscall"
@@ -44,20 +45,34 @@ func TestLeftoversFinishUnderTheLock(t *testing.T) {
 	}
 }
 
+// The reader needs longer than the default grace period, and in the last case as long as the TTL.
 func TestTheReaderOfAProcessSubstitutionGetsAllOutput(t *testing.T) {
 	s, _, _ := serve(t)
-	p := s.patiently(t, "run", "key", `exec bash -c 'seq 100 > >(sleep 2; tail -n 1)'`)
-	require.Equal(t, "100\n", p.output(0))
-	require.Empty(t, p.errOut.String())
+	const dump = `exec bash -c 'seq 100 > >(sleep "$0"; tail -n 1; $REDISLOCK try -q "$REDISLOCK_KEY" true; echo $?)' "$0"`
+	for _, p := range []*process{
+		s.start(t, "run", "a", "--", "sh", "-c", dump, "1"),
+		s.start(t, "lead", "b", "--", "sh", "-c", dump, "1"),
+		s.start(t, "run", "--ttl", "4s", "c", "--", "sh", "-c", dump, "4"),
+	} {
+		require.Equal(t, "100\n75\n", p.output(0))
+		require.Empty(t, p.errOut.String())
+	}
 }
 
-func TestLeftoversThatAreTerminatedCauseAWarning(t *testing.T) {
+func TestAStepThatIsTerminatedFailsTheJob(t *testing.T) {
 	s, _, client := serve(t)
-	for _, line := range []string{"run", "try", "lead", "run --grace 0", "run --min-hold 1ms", "--json run"} {
-		p := s.script(t, "exec $REDISLOCK -q "+line+" key -c 'sleep 100 &'")
-		p.output(0)
-		require.Contains(t, p.errOut.String(), errLeftovers.Error(), line)
-		require.True(t, free(t, client, "key"))
+	lines := map[string]string{
+		"run": "10s", "try -E 0": "10s", "lead": "10s", "run --min-hold 1ms": "10s", "--json run": "10s",
+		"run --grace 0": "0s", "lead --grace 50ms": "50ms",
+	}
+	started := make(map[string]*process)
+	for line := range lines {
+		started[line] = s.script(t, "exec $REDISLOCK -q "+line+` "key $0" -c 'sleep 100 &'`, "for "+line)
+	}
+	for line, p := range started {
+		p.output(codeUnfinished)
+		require.Contains(t, p.errOut.String(), errLeftovers.Error()+". Still running after "+lines[line], line)
+		require.True(t, free(t, client, "key for "+line))
 	}
 }
 
@@ -77,7 +92,7 @@ func TestASignalEndsTheWaitForLeftovers(t *testing.T) {
 			p := s.patiently(t, command, "key", leaving(`trap 'echo terminated; exit' TERM`, untilFile), filepath.Join(t.TempDir(), "never"))
 			require.Equal(t, "left", p.line())
 			p.signal(sig)
-			require.Equal(t, "terminated\n", p.output(0), "%s, %v", command, sig)
+			require.Equal(t, "terminated\n", p.output(codeSignal+int(sig)), "%s, %v", command, sig)
 			require.Contains(t, p.errOut.String(), errLeftovers.Error())
 			require.True(t, free(t, client, "key"))
 		}
@@ -92,21 +107,39 @@ func TestACommandThatWasAskedToEndIsNotWaitedForLonger(t *testing.T) {
 			echo ready; while :; do sleep 0.05; done`, filepath.Join(t.TempDir(), "begun"))
 		require.Equal(t, "ready", p.line())
 		p.signal(sig)
-		p.output(0)
+		p.output(codeSignal + int(sig))
 		require.Contains(t, p.errOut.String(), errLeftovers.Error(), sig)
+	}
+}
+
+// systemd counts the end by SIGTERM as a clean stop. A reload does not ask the job to end.
+func TestAStepThatOutlastsASignalledDaemonDoesNotFailItsStop(t *testing.T) {
+	s, _, _ := serve(t)
+	for sig, want := range map[syscall.Signal]string{syscall.SIGTERM: "signal: terminated", syscall.SIGHUP: "exit status 70"} {
+		p := s.start(t, "lead", "--single-child", "--grace", "50ms", "key", "-c",
+			`trap 'exit 0' HUP TERM; sleep 100 & echo ready; wait`)
+		require.Equal(t, "ready", p.line())
+		p.signal(sig)
+		p.code()
+		require.Equal(t, want, p.cmd.ProcessState.String())
 	}
 }
 
 func TestALossEndsTheWaitForLeftovers(t *testing.T) {
 	s, _, _ := serve(t)
-	for command, code := range map[string]int{"run": codeLost, "lead": 0} {
+	for _, command := range []string{"run", "lead"} {
 		p := s.patiently(t, command, command, leaving(":", "exec sleep 100"))
 		require.Equal(t, "left", p.line())
 		s.output(t, 0, "break", "--yes", command)
-		require.Empty(t, p.output(code), "the command is not started again")
+		require.Empty(t, p.output(codeLost), "the command is not started again")
 		require.Contains(t, p.errOut.String(), errLeftovers.Error())
 	}
 }
+
+// unlisted imitates a system that lists no processes.
+type unlisted struct{ family }
+
+func (unlisted) list() []descendant { return nil }
 
 func TestTheWaitForLeftoversLeavesTimeToKillThemUnderTheLock(t *testing.T) {
 	_, _, client := serve(t)
@@ -115,11 +148,11 @@ func TestTheWaitForLeftoversLeavesTimeToKillThemUnderTheLock(t *testing.T) {
 	defer m.Close()
 	lock, err := m.Acquire(t.Context(), "key", 80*time.Minute) // what an outage has left of the TTL
 	require.NoError(t, err)
-	j := &job{ttl: 3 * time.Hour, grace: time.Hour}
+	j := &job{ttl: 3 * time.Hour, grace: time.Hour, finish: time.Hour}
 	result := make(chan bool, 1)
 	go func() {
-		lost, cutShort := j.awaitLeftovers(lock, &group{deadline: lock.ValidUntil()}) // a group that is never gone
-		result <- cutShort && !lost
+		lost, cutShort := j.awaitLeftovers(lock, &group{id: syscall.Getpgrp(), family: unlisted{}, deadline: lock.ValidUntil()}) // never gone
+		result <- cutShort.code == codeLost && !lost
 	}()
 	eventually(t, func() bool { return len(result) > 0 }, "the wait ends")
 	require.True(t, <-result, "it was cut short while the lock was held")
@@ -137,6 +170,23 @@ func TestLeftoversEndWithASuspendedOrKilledRedislock(t *testing.T) {
 			require.Equal(t, codeLost, p.code())
 		}
 	}
+}
+
+// The command succeeds, and the guard kills its step, while redislock is suspended.
+func TestAStepThatTheGuardHasKilledIsNoSuccess(t *testing.T) {
+	_, _, client := serve(t)
+	m, err := redislock.NewLockManager(client)
+	require.NoError(t, err)
+	defer m.Close()
+	lock, err := m.Acquire(t.Context(), "key", time.Hour) // renewed just before, which the guard was not told
+	require.NoError(t, err)
+	cmd := exec.Command("true")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	require.NoError(t, cmd.Run())
+	g := &group{id: cmd.Process.Pid, family: unlisted{}, exited: make(chan struct{}), deadline: time.Now()}
+	close(g.exited)
+	_, cutShort := new(job).awaitLeftovers(lock, g)
+	require.Equal(t, &exit{code: codeLost, err: errUnwatched}, cutShort)
 }
 
 func TestTheWaitForLeftoversOnATerminal(t *testing.T) {

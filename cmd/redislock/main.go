@@ -24,11 +24,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// These are redislock's own exit codes, as opposed to the command's. The first five are the closest matches in
+// These are redislock's own exit codes, as opposed to the command's. The first six are the closest matches in
 // sysexits.h; 126 to 128 follow the convention of shells.
 const (
 	codeUsage       = 64
 	codeUnreachable = 69
+	codeUnfinished  = 70 // the command succeeded, but a step that it left behind had to be terminated
 	codeOutput      = 74
 	codeNotAcquired = 75
 	codeLost        = 76
@@ -108,6 +109,7 @@ The exit code is the command's own, or one of these:
     1         doctor has found a problem
     64        wrong usage
     69        Redis cannot be reached, or refuses the request
+    70        the command succeeded, but left a process that had to be terminated
     74        the output could not be written
     75        the key is taken (see run -E), or nobody could get it: the wait ended in a
               pause of the restart guard, or a quorum's vote had no winner

@@ -10,9 +10,11 @@ import (
 
 // A proc is what /proc/ID/stat says about a process: see proc(5).
 type proc struct {
-	id, parent, group int
-	started           uint64 // in clock ticks since the boot
-	zombie            bool
+	id, parent, group, session int
+
+	name    string
+	started uint64 // in clock ticks since the boot
+	zombie  bool
 }
 
 // hasProc reports false if /proc is missing or belongs to another PID namespace, whose numbers mean other processes here.
@@ -85,13 +87,16 @@ func parseIDs(names []string) []int {
 // readProc reports false for a process that is gone.
 func readProc(id int) (proc, bool) {
 	text, _ := os.ReadFile("/proc/" + strconv.Itoa(id) + "/stat")
-	fields := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:])) // the name before it may have any bytes
+	nameEnd := bytes.LastIndexByte(text, ')') // the name may have any bytes
+	fields := strings.Fields(string(text[nameEnd+1:]))
 	if len(fields) < 20 {
 		return proc{}, false
 	}
 	p := proc{id: id, zombie: fields[0] == "Z" && fields[17] == "1"} // with more threads, only the first has exited
 	p.parent, _ = strconv.Atoi(fields[1])
 	p.group, _ = strconv.Atoi(fields[2])
+	p.session, _ = strconv.Atoi(fields[3])
+	p.name = string(text[bytes.IndexByte(text, '(')+1 : nameEnd])
 	p.started, _ = strconv.ParseUint(fields[19], 10, 64)
 	return p, true
 }

@@ -283,7 +283,11 @@ func release(lock *redislock.Lock, outcome error, a *app) error {
 	case over:
 		return &exit{code: codeLost, err: outcome}
 	case errors.Is(err, redislock.ErrLost):
-		return &exit{code: codeLost, err: fmt.Errorf("the command exited by itself, but somebody else may have had the lock meanwhile: %w", reasonOf(err))}
+		err = fmt.Errorf("the command exited by itself, but somebody else may have had the lock meanwhile: %w", reasonOf(err))
+		if e, ok := as[*exit](outcome); ok {
+			err = errors.Join(err, e.err) // what became of its processes
+		}
+		return &exit{code: codeLost, err: err}
 	case err != nil:
 		a.warn(fmt.Errorf("the lock was not released, so others wait until its lease ends: %w", reasonOf(err)))
 	}

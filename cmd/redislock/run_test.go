@@ -182,7 +182,7 @@ func TestLeftoverProcessesAreKilledBeforeRelease(t *testing.T) {
 	path, gone := alive(t)
 	p := s.start(t, "run", "key", "--", "sh", "-c", `exec 9>"$0"; (trap '' TERM; echo ready; : > "$0.ready"; while :; do sleep 0.1; done) & while ! [ -e "$0.ready" ]; do sleep 0.01; done`, path)
 	require.Equal(t, "ready", p.line())
-	require.Equal(t, 0, p.code())
+	require.Equal(t, codeUnfinished, p.code())
 	select {
 	case <-gone:
 	case <-time.After(30 * time.Second): // it never ends by itself

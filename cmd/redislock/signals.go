@@ -130,6 +130,9 @@ func (g *group) forward(sig syscall.Signal) {
 	if sig == syscall.SIGINT && g.hasExited() {
 		g.missedSIGINT.Store(true)
 	}
+	if sig == syscall.SIGINT || sig == syscall.SIGTERM || succeeded && slices.Contains(ending, sig) {
+		g.stopSignal.Store(int32(sig))
+	}
 	switch {
 	case succeeded && !g.terminated.Load():
 		// Only leftovers would get it. If it killed them, they would seem to have finished their work.

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -54,10 +55,6 @@ func missingInterpreter(path string, err error) error {
 // errTermOver means that the command was terminated because the lock was lost, or about to be lost.
 var errTermOver = errors.New("the command was terminated")
 
-// errLeftovers is the warning that the command has succeeded, although its work may be incomplete.
-var errLeftovers = errors.New("the command left processes behind, which were terminated: " +
-	"make it wait for them or end them, or give them a longer --grace")
-
 // run runs the command while the lock is held, and returns an exit with its code, or
 // errTermOver.
 //
@@ -82,7 +79,8 @@ func (j *job) run(lock *redislock.Lock) error {
 		return err
 	}
 	lost := j.await(lock, g)
-	lostLater, cutShort := false, false
+	var lostLater bool
+	var cutShort *exit
 	if !lost && g.succeeded() {
 		lostLater, cutShort = j.awaitLeftovers(lock, g)
 	}
@@ -96,17 +94,15 @@ func (j *job) run(lock *redislock.Lock) error {
 	j.signals.disconnect()
 	if ended != nil {
 		ended = fmt.Errorf("cannot terminate all processes of the command (group %d), which may go on without the lock: %w", g.id, ended)
-	} else if cutShort {
-		j.warn(errLeftovers)
 	}
 	switch cause := lock.Err(); {
 	case !lost:
-		outcome := g.outcome()
+		outcome := cmp.Or(cutShort, g.outcome())
+		outcome.err = errors.Join(outcome.err, ended)
 		if g.missedSIGINT.Load() && g.console != nil {
 			// A shell takes any other end to mean that the command has handled Ctrl-C, and goes on with its script.
-			outcome = endedBy(syscall.SIGINT)
+			outcome.code, outcome.signal = codeSignal+int(syscall.SIGINT), syscall.SIGINT
 		}
-		outcome.err = ended
 		return outcome
 	case ended != nil:
 		return &exit{code: codeLost, err: ended} // starting a second copy alongside it would be even worse
@@ -136,35 +132,6 @@ func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
 		}
 		if !j.followLease(lock, g) {
 			return true
-		}
-	}
-}
-
-// awaitLeftovers gives the processes that the command has left behind one grace period to end by themselves. They may
-// have the last of its output, as in dump > >(xz > file). It reports whether their time was cut short, and whether the
-// lock is the reason.
-func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost, cutShort bool) {
-	// The relay would count as a leftover. Without it, Ctrl-C reaches this process only in the foreground.
-	g.console.dismiss(true)
-	if !g.isEmpty() {
-		g.console.restoreModes() // which they cannot do from the background
-	}
-	g.console.close()
-	if g.gone() {
-		return false, false
-	}
-	for end := time.Now().Add(j.grace); ; {
-		time.Sleep(min(pollGroupEvery, time.Until(end)))
-		switch {
-		case lock.Err() != nil || !j.followLease(lock, g): // first, because they may be gone by the guard's doing
-			return true, true
-		case g.gone():
-			return false, false
-		case g.interrupted.Load() || !time.Now().Before(end):
-			return false, true
-		case time.Until(lock.ValidUntil()) <= j.grace+j.grace/2:
-			// A renewal is overdue. Any later, SIGKILL would race with the end of the lease, and so would the release.
-			return false, true
 		}
 	}
 }

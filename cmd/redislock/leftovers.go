@@ -1,0 +1,93 @@
+//go:build unix
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/redislock/redislock"
+)
+
+// errLeftovers means that the command has succeeded, although its work may be incomplete.
+var errLeftovers = errors.New("the command left processes behind, which were terminated: " +
+	"make it wait for them or end them, or give them a longer --grace")
+
+// errUnwatched means that the guard's deadline passed before this process could look for leftovers.
+var errUnwatched = errors.New("the lease ran out before redislock saw the command succeed, so the watchdog has killed whatever it had left running")
+
+// awaitLeftovers lets the processes that a successful command has left behind end by themselves. A step may have the last
+// of its output, as in dump > >(xz > file), and gets j.finish. A daemon, which has a session of its own, gets only a grace
+// period. That begins after the steps, which may need the daemon.
+//
+// If their time was cut short, it returns how to exit, and whether the lock is lost. The code is 0 only if no step was left.
+func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost bool, cutShort *exit) {
+	// The relay would count as a leftover. Without it, Ctrl-C reaches this process only in the foreground.
+	g.console.dismiss(true)
+	if !g.isEmpty() {
+		g.console.restoreModes() // which they cannot do from the background
+	}
+	g.console.close()
+
+	// The clock is read after each look: if this process was suspended, they may be gone by the guard's doing.
+	gone, steps := g.leftovers()
+	if !time.Now().Before(g.deadline) {
+		return true, &exit{code: codeLost, err: errUnwatched}
+	}
+	const atLoss = "when the lock was lost, or about to be"
+	for end, lastStep := time.Now().Add(j.finish), time.Now(); !gone; {
+		time.Sleep(min(pollGroupEvery, time.Until(end)))
+		before := steps
+		if gone, steps = g.leftovers(); len(steps) > 0 {
+			lastStep = time.Now()
+		}
+		switch {
+		case lock.Err() != nil || !j.followLease(lock, g):
+			if len(steps) == 0 {
+				steps = before
+			}
+			return true, unfinished(steps, atLoss, &exit{code: codeLost})
+		case gone:
+		case g.interrupted.Load() || !time.Now().Before(end) || len(steps) == 0 && time.Since(lastStep) >= j.grace:
+			if sig := syscall.Signal(g.stopSignal.Load()); sig != 0 {
+				return false, unfinished(steps, "when redislock was told to end", endedBy(sig))
+			}
+			return false, unfinished(steps, fmt.Sprint("after ", j.finish), &exit{code: codeUnfinished})
+		case time.Until(lock.ValidUntil()) <= j.grace+j.grace/2:
+			// A renewal is overdue. Any later, SIGKILL would race with the end of the lease, and so would the release.
+			return false, unfinished(steps, atLoss, &exit{code: codeLost})
+		}
+	}
+	return false, nil
+}
+
+// unfinished returns failure with the names of the steps that are terminated. Daemons alone cause only a warning.
+func unfinished(steps []string, when string, failure *exit) *exit {
+	if len(steps) == 0 {
+		return &exit{err: errLeftovers}
+	}
+	failure.err = fmt.Errorf("%w. Still running %s: %s", errLeftovers, when, strings.Join(steps, ", "))
+	return failure
+}
+
+// leftovers reports whether all processes have exited, and names those that run and are no daemons. A name has no
+// arguments, which may contain secrets.
+func (g *group) leftovers() (gone bool, steps []string) {
+	if g.gone() {
+		return true, nil
+	}
+	listed := false
+	for _, p := range g.family.list() {
+		listed = listed || p.group == g.id
+		if !p.daemon && !p.zombie {
+			steps = append(steps, fmt.Sprintf("%s (pid %d)", p.name, p.id))
+		}
+	}
+	if !listed && !g.isEmpty() { // the system lists no processes, or the search has missed one
+		steps = append(steps, fmt.Sprintf("process group %d", g.id))
+	}
+	return false, steps
+}
