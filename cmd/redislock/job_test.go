@@ -86,3 +86,12 @@ func TestAChangeOfTheConfigurationIsLoggedAndCanBePrevented(t *testing.T) {
 	}, "it tells")
 	require.NotEmpty(t, current())
 }
+
+func TestACommandIsNotTakenFromARelativeOrMissingPATH(t *testing.T) {
+	s, _, _ := serve(t)
+	dir := t.TempDir()
+	require.NoError(t, os.Symlink(shell, filepath.Join(dir, "sh")))
+	for setup, code := range map[string]int{`export PATH="$0"`: 0, "export PATH=.": codeCannotRun, "unset PATH": codeNotFound} {
+		s.script(t, `cd "$0"; `+setup+`; exec $REDISLOCK run key -- sh -c :`, dir).output(code)
+	}
+}
