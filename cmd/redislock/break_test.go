@@ -67,7 +67,8 @@ func TestBreakGivesRunAGracePeriodAndNamesTheBreaker(t *testing.T) {
 		old := s.start(t, "run", mode, "--ttl", "3m", "--grace", "1m", "key", "--", "sh", "-c",
 			`trap 'sleep 1; echo finished >"$0"; exit' TERM; echo ready; while :; do sleep 0.05; done`, file)
 		old.line()
-		eventually(t, func() bool { return strings.Contains(s.output(t, 0, "inspect", "key"), "grace") }, "it has told its grace")
+		eventually(t, func() bool { return strings.Contains(s.output(t, 0, "inspect", "key"), "grace=1m") }, "it has told its grace")
+		require.Contains(t, s.output(t, 0, "--json", "inspect", "key"), `"owner":"sh"`)
 		next := s.start(t, "run", "key", "--", "cat", file)
 		eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }, "it waits")
 		s.output(t, 0, "break", "--yes", "key")

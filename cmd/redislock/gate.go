@@ -4,6 +4,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strconv"
@@ -22,7 +23,8 @@ const gateVariable = "REDISLOCK_GATE"
 func gate(path string, argv []string) {
 	descriptor, err := strconv.Atoi(os.Getenv(gateVariable))
 	if err != nil {
-		descriptor = 3 // the parent is of an older release, whose file was replaced while it waited
+		fmt.Fprintf(os.Stderr, "redislock: the command was not started, because %s names no descriptor\n", gateVariable)
+		os.Exit(codeCannotRun)
 	}
 	_ = os.Unsetenv(gateVariable)
 	if os.Getenv("LISTEN_PID") == strconv.Itoa(os.Getppid()) { // systemd names the process that its sockets are for

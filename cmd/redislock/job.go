@@ -4,7 +4,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -108,15 +107,8 @@ func (j *job) parse(cmd *cobra.Command, args []string) error {
 	return notStarted(err)
 }
 
-// owner sets the name under which others see the command. It omits the arguments, which may contain secrets. Earlier
-// releases read no note of readers and permits, so their name tells the grace period too.
-func (j *job) owner(shares bool) redislock.Option {
-	name := filepath.Base(j.argv[0])
-	if shares {
-		name = fmt.Sprintf("%.15s (grace %v)", name, j.grace)
-	}
-	return ownerNamed(name)
-}
+// owner sets the name under which others see the command. It omits the arguments, which may contain secrets.
+func (j *job) owner() redislock.Option { return ownerNamed(filepath.Base(j.argv[0])) }
 
 // ownerNamed is WithOwner for a name that may be too long or not printable.
 func ownerNamed(name string) redislock.Option {

@@ -233,7 +233,7 @@ func (a *app) supervised(parent context.Context, j *job, c *claim, do func(conte
 	}
 	a.warnOfStrayCharacters(j.key)
 	w := newWaiting(a, j.key, c)
-	opts := j.poll.with(j.owner(c.shared || c.permits > 0), redislock.WithKeyspaceEvents(keyspaceModes[j.events]), redislock.WithObserver(w))
+	opts := j.poll.with(j.owner(), redislock.WithKeyspaceEvents(keyspaceModes[j.events]), redislock.WithObserver(w))
 	if j.maxTTL > 0 {
 		opts = append(opts, redislock.WithRestartGuard(j.maxTTL))
 	}

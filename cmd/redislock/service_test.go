@@ -210,7 +210,7 @@ func TestHolderWithThePIDOfAnOuterRunIsWaitedFor(t *testing.T) {
 	host, err := os.Hostname()
 	require.NoError(t, err)
 	t.Setenv(runsVariable, "7-OUTERMOST 1-OUTER")
-	for run, want := range map[string]bool{"1-OUTER": true, "1-NEIGHBOR": false, "": true} { // an earlier release names no run
+	for run, want := range map[string]bool{"1-OUTER": true, "1-NEIGHBOR": false} {
 		require.Equal(t, want, isOuter(redislock.Party{Host: host, PID: 1, Note: map[string]string{"by": "redislock run", "run": run}}), run)
 	}
 	require.False(t, isOuter(redislock.Party{Host: host, PID: 1}), "it is a service")

@@ -11,7 +11,6 @@ import (
 	"os/exec"
 	"os/signal"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -105,15 +104,9 @@ func (w *watchman) variable() string {
 }
 
 // isOuter reports whether this process was started, directly or not, by the redislock that holds a lock. Host and process
-// ID do not tell, as the containers of a pod may share both. But they are all that an earlier release gives.
+// ID do not tell, as the containers of a pod may share both.
 func isOuter(holder redislock.Party) bool {
-	runs := strings.Fields(os.Getenv(runsVariable))
-	if run := holder.Note["run"]; run != "" {
-		return slices.Contains(runs, run)
-	}
-	host, _ := os.Hostname()
-	isLocalJob := strings.HasPrefix(holder.Note["by"], "redislock ") && holder.Host == host
-	return isLocalJob && slices.ContainsFunc(runs, func(run string) bool { return strings.HasPrefix(run, strconv.Itoa(holder.PID)+"-") })
+	return slices.Contains(strings.Fields(os.Getenv(runsVariable)), holder.Note["run"])
 }
 
 // watch tells the guard which process group to kill, and when, unless it is told otherwise before.
