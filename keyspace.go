@@ -13,13 +13,15 @@ type KeyspaceMode int
 
 const (
 	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a caller waits for about 20 ms without
-	// a handover, the manager uses CONFIG SET to add the flags it needs ("Kgxe") to those already enabled, and logs the old
-	// and new flags at level Info, to [slog.Default] if it has no logger. If CONFIG is forbidden, or the flags cannot be
-	// merged without loss, it works without them, and says so once to the logger of [WithLogger]. This is the default.
+	// a handover, the manager uses CONFIG SET to set the flags it needs ("Kgxe") on a server that has none, and logs that at
+	// level Info, to [slog.Default] if it has no logger. It leaves other flags alone, because whoever has set them would hear
+	// more events. If those lack some of "Kgxe", or CONFIG is forbidden, waiters check once a second, and the manager says so
+	// once to the logger of [WithLogger]. This is the default.
 	KeyspaceAuto KeyspaceMode = iota
 
-	// KeyspaceRequired is like [KeyspaceAuto], but [NewLockManager] fails unless it can verify or enable the flags and
-	// determine the database number. If Redis does not answer, it fails after at most 5 s.
+	// KeyspaceRequired is like [KeyspaceAuto], but also adds the flags to those that a server has, if that loses none of
+	// them. [NewLockManager] fails unless it can verify or enable the flags and determine the database number. If Redis does
+	// not answer, it fails after at most 5 s.
 	KeyspaceRequired
 
 	// KeyspaceOff neither subscribes to events nor touches the configuration.

@@ -24,6 +24,7 @@ import (
 type Settings struct {
 	*base.Base
 	Passive     bool   // the server's configuration is never changed
+	Required    bool   // flags are added even to those that somebody else has set
 	Consequence string // the consequence of missing events, for the log
 
 	// Opportunistic uses events only if they are already enabled. The configuration is not even read, and a refusal is
@@ -40,8 +41,7 @@ func (s Settings) ask(ctx context.Context, server redis.UniversalClient, args ..
 	return calls.NewSender(s.Base, server, nil).Do(ctx, calls.Command(args...).For(calls.Nobody, calls.QueryTimeout))
 }
 
-// configure adds the flags that the manager needs to those of the server, if it is allowed to. An error means that
-// events may be off.
+// configure sets the flags that the manager needs, if it is allowed to. An error means that events may be off.
 //
 // Invariant: no flag that is on is switched off.
 func (s Settings) configure(ctx context.Context, server redis.UniversalClient) error {
@@ -65,6 +65,9 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 		return nil
 	case s.Passive:
 		return fmt.Errorf("%s is %q, without %q, and is left alone", name, have, missing)
+	case have != "" && !s.Required:
+		return fmt.Errorf("%s is %q, without %q, and is left alone: "+
+			"another application may listen, and would hear more events (KeyspaceRequired adds the flags)", name, have, missing)
 	case strings.Contains(have, "A"):
 		// From Redis 7.0 on, "A" hides the flag "n" (new keys), so writing back what was read could switch "n" off.
 		return fmt.Errorf("%s is %q, without %q, and is left alone: "+

@@ -57,7 +57,7 @@ func FuzzFlags(f *testing.F) {
 func TestFlagsAreOnlyAddedOnRealRedis(t *testing.T) {
 	client := redistest.Start(t).Client(nil)
 	ctx := context.Background()
-	settings := Settings{Base: new(base.Base)}
+	settings := Settings{Base: new(base.Base), Required: true}
 	require.NoError(t, settings.Init(nil))
 	const name = "notify-keyspace-events"
 	told := strings.TrimSuffix(allFlags, "n")

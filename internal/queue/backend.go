@@ -40,7 +40,7 @@ func New(table *lock.Table, client redis.UniversalClient) (*Backend, error) {
 		leftovers: make(map[string]*leftovers), triesWithLeftovers: make(map[*ticket]bool), minHolds: make(minHolds),
 		lingers: lingers{idle: make(map[string]*linger), byHolder: make(map[*ticket]*linger), unexpired: make(map[string]*linger)},
 		keyspace: keyspace.Settings{
-			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
+			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive, Required: table.Opts.Keyspace == lock.KeyspaceRequired,
 			Consequence: "keys freed by other programs are noticed by a check once a second",
 		},
 	}

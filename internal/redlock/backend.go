@@ -55,7 +55,7 @@ func New(table *lock.Table, clients []redis.UniversalClient) (*Backend, error) {
 		Table: table, majority: len(clients)/2 + 1, idArg: table.ID, fence: fence, grants: grants,
 		lines: make(map[string]*line), byValue: make(lock.ValueIndex),
 		keyspace: keyspace.Settings{
-			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive,
+			Base: &table.Base, Passive: table.Opts.Keyspace == lock.KeyspacePassive, Required: table.Opts.Keyspace == lock.KeyspaceRequired,
 			Consequence: "waiters poll a taken key several times a second",
 		},
 	}

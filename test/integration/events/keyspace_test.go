@@ -150,6 +150,39 @@ func TestKeyspaceFlagsAreMergedWithExistingOnes(t *testing.T) {
 	require.Contains(t, log.String(), "keyspace events switched on")
 }
 
+// G12: whoever has set flags would hear more with the library's.
+func TestForeignKeyspaceFlagsAreLeftAloneByDefault(t *testing.T) {
+	harness.Parallel(t)
+	client := redistest.Start(t, "--notify-keyspace-events", "Ex").Client(nil)
+	var log harness.LogBuffer
+	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()))
+	require.NoError(t, client.Set(ctx, "key", "foreign", time.Hour).Err())
+	var waiters []*redislock.Lock
+	for range 3 {
+		waiters = append(waiters, m.Lock(ctx, "key", time.Minute))
+	}
+	harness.Eventually(t, "looked at the flags", func() bool {
+		return strings.Contains(log.String(), "keyspace events may be off") || strings.Contains(log.String(), "keyspace events switched on")
+	})
+	require.Equal(t, "xE", client.ConfigGet(ctx, "notify-keyspace-events").Val()["notify-keyspace-events"])
+	require.Contains(t, log.String(), "another application may listen")
+	require.NoError(t, client.Del(ctx, "key").Err())
+	harness.RequireServedInOrder(t, waiters)
+}
+
+// A server may get other flags later, as by a restart or a failover.
+func TestRequiredKeyspaceFlagsAreAddedAgain(t *testing.T) {
+	harness.Parallel(t)
+	client := redistest.Start(t).Client(nil)
+	m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceRequired))
+	require.NoError(t, client.ConfigSet(ctx, "notify-keyspace-events", "Ex").Err())
+	require.NoError(t, client.Set(ctx, "key", "foreign", time.Hour).Err())
+	m.Lock(ctx, "key", time.Minute)
+	harness.Eventually(t, "added the flags", func() bool {
+		return inside.MissingFlags(client.ConfigGet(ctx, "notify-keyspace-events").Val()["notify-keyspace-events"]) == ""
+	})
+}
+
 // Switched off in flight, and with all messages lost: the end of the lease is
 // noticed all the same.
 func TestNotificationsDisabledWhileWaiting(t *testing.T) {
