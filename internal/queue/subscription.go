@@ -225,7 +225,8 @@ func (e *events) onGrantMessage(grants []protocol.Grant, err error) {
 	be.Mu.LockFirst()
 	defer be.Mu.UnlockAndRun()
 	for _, g := range grants {
-		if !be.Closed() {
+		// Close races with the grant for a waiter that has left. Only the grant lets it release a chosen value: see awaitGrant.
+		if t := be.tickets[g.Seq]; !be.Closed() || (t != nil && t.HasChosenValue() && t.Token == 0) {
 			be.onGrant(g, source{by: byMessage, shard: e.s}, time.Now())
 		}
 	}
