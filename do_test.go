@@ -111,7 +111,8 @@ func TestErrorSuggestsReentryOnlyWhereItHelps(t *testing.T) {
 	read := func(ctx context.Context, fn work) error { return m.RDo(ctx, "key", time.Minute, fn) }
 	permit := func(ctx context.Context, fn work) error { return m.Semaphore("key", 2).Do(ctx, 1, time.Minute, fn) }
 	all := func(ctx context.Context, fn work) error { return m.DoAll(ctx, []string{"key"}, time.Minute, fn) }
-	const advised, other = "holds the key: see WithReentry", "holds the key: wait with a context of another Session"
+	const other = "holds the key: for work in the background, wait with a context of another Session"
+	const advised = other + "; for a nested call, see WithReentry"
 	for i, c := range []struct {
 		outer, inner func(context.Context, work) error
 		want         string
@@ -121,7 +122,7 @@ func TestErrorSuggestsReentryOnlyWhereItHelps(t *testing.T) {
 	} {
 		err := c.outer(ctx, func(ctx context.Context) error { return c.inner(ctx, never) })
 		require.ErrorIs(t, err, redislock.ErrReentrant, i)
-		require.ErrorContains(t, err, c.want, i)
+		require.Regexp(t, c.want+"$", err.Error(), i)
 	}
 }
 

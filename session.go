@@ -96,7 +96,8 @@ func WithDeadlockTimeout(d time.Duration) Option {
 }
 
 // ErrDeadlock means that sessions are waiting for each other in a cycle, and this call was chosen to fail. The error
-// wraps a [*DeadlockError] that describes the cycle.
+// wraps a [*DeadlockError] that describes the cycle. Work in the background needs its own [LockManager.Session], or the
+// cycle may be a false one.
 var ErrDeadlock error = errDeadlock
 
 // A DeadlockError describes a cycle of sessions that wait for each other.
@@ -117,7 +118,7 @@ func (e *DeadlockError) Error() string {
 		waits = append(waits, fmt.Sprintf("%q waits for %q, which %q has",
 			shorten.Text(edge.Waiter.name()), shorten.Text(edge.Key), shorten.Text(edge.Holder.name())))
 	}
-	return "deadlock: " + strings.Join(waits, "; ")
+	return "deadlock: " + strings.Join(waits, "; ") + " (work in the background needs a context of another Session)"
 }
 
 // Is reports whether target is [ErrDeadlock].

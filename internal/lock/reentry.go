@@ -66,13 +66,13 @@ func (l *Lock) canShareWith(outer *Lock) bool {
 }
 
 // reentryRefusal returns the error for a call that would wait for outer, which its own session holds. The error
-// suggests WithReentry only where that option would help.
+// suggests WithReentry last, as a job in the background would run beside its caller, and only where that option would help.
 func (l *Lock) reentryRefusal(outer *Lock) error {
-	advice := "wait with a context of another Session"
+	advice := "for work in the background, wait with a context of another Session"
 	withReentry := *l.Options
 	withReentry.Reenters = true
 	if withReentry.checkReentry(l.call) == nil && l.canShareWith(outer) {
-		advice = "see WithReentry, or " + advice
+		advice += "; for a nested call, see WithReentry"
 	}
 	return l.asRefusal(fmt.Errorf("%w: %s", errs.ErrReentrant, advice))
 }

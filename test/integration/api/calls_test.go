@@ -98,7 +98,8 @@ func TestTryDoRunsNowOrNotAtAll(t *testing.T) {
 func TestLockingAKeyWithItsOwnLockContextIsRejected(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		m, other := b.Manager, b.Another(t).Manager
-		const text = "the context's own lock holds the key: see WithReentry, or wait with a context of another Session"
+		const text = "the context's own lock holds the key: for work in the background, wait with a context of another Session; " +
+			"for a nested call, see WithReentry"
 		refused := func(t *testing.T, own context.Context) {
 			t.Helper()
 			began := time.Now()

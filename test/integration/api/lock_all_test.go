@@ -230,7 +230,7 @@ func TestLockAllWithKeysHeldByTheContext(t *testing.T) {
 			trips := b.CountTrips()
 			err := m.DoAll(ctx, []string{"a", "b"}, time.Minute, func(context.Context) error { return nil })
 			require.ErrorIs(t, err, redislock.ErrReentrant)
-			harness.RequireError(t, err, "doall", "b", redislock.ErrReentrant.Error()+": wait with a context of another Session")
+			harness.RequireError(t, err, "doall", "b", redislock.ErrReentrant.Error()+": for work in the background, wait with a context of another Session")
 			require.Zero(t, trips.Load())
 			return nil
 		}))
