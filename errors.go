@@ -19,6 +19,7 @@ var (
 	//   - A call that does not wait, such as [LockManager.TryLock], found the key taken.
 	//   - The caller's turn did not come within [WithWaitTimeout].
 	//   - The lock was granted, but its lease ran out before the grant arrived.
+	//   - The lock was lost before the caller was told of it: see [Lock.Wait]. The error matches [ErrLost] too.
 	//   - Too few replicas confirmed the lock: see [WithReplicas].
 	//   - [WithRestartGuard] is holding new locks back.
 	//   - [LockManager.LockAll] kept losing keys while it waited for others.
@@ -30,7 +31,8 @@ var (
 	// released, or was lost.
 	ErrNotHeld error = errNotHeld
 
-	// ErrLost means that a held lock ended without a release: its lease ran out, or somebody removed the key.
+	// ErrLost means that a held lock ended without a release: its lease ran out, or somebody removed the key. If
+	// that happened before the caller was told of the lock, the error also matches [ErrNotAcquired], and no function has run.
 	ErrLost error = errLost
 
 	// ErrReleased means that [Lock.Unlock] was called. [Lock.Err] returns it after a release, and [Lock.Wait] returns it
@@ -47,8 +49,8 @@ var (
 	ErrNotReleased error = errNotReleased
 
 	// ErrReentrant means that the call would wait for its own caller: its context belongs to a lock or a session that
-	// already holds the key, like the context that [LockManager.Do] passes to its function. See [WithReentry], or
-	// [LockManager.Session] for work that should wait.
+	// already holds the key, like the context that [LockManager.Do] passes to its function. Work in the background
+	// needs its own [LockManager.Session], with which it waits for its turn. For a nested call, see [WithReentry].
 	ErrReentrant error = errReentrant
 
 	// ErrClosed means that the manager is closed or is shutting down.

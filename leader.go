@@ -112,7 +112,7 @@ func (e *Elector) IsLeader() bool { return e.currentTerm() != nil }
 
 // currentTerm returns the context of the term, or nil if this process is not the leader.
 func (e *Elector) currentTerm() context.Context {
-	if term := e.term.Load(); term != nil && FromContext(*term).Err() == nil && (*term).Err() == nil {
+	if term := e.term.Load(); term != nil && FromContext(*term).lock.IsHeld() && (*term).Err() == nil {
 		return *term
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 // with an error) behave like locks that were never acquired: no method panics or blocks.
 //
 // [Lock.Wait], [Lock.Unlock], [Lock.Release], [Lock.Extend], [Lock.Downgrade], [Lock.TryUpgrade] and [Lock.Detach] can
-// block, and each documents for how long. All other methods return at once.
+// block, and so can [Lock.Err] for a moment; each documents for how long. All other methods return at once.
 type Lock struct{ lock lock.Lock }
 
 var noLock = lock.None(newError)
@@ -29,11 +29,18 @@ func (l *Lock) in() *lock.Lock {
 
 // Wait blocks until the acquisition succeeds or fails, and returns the outcome. The acquisition fails when the context
 // passed to [LockManager.Lock] ends, [WithWaitTimeout] expires, or the manager is closed. Wait returns the same result on
-// every call, from any number of goroutines. A lock that it reports as acquired may be lost already: see [WithLossMargin].
+// every call, from any number of goroutines.
+//
+// The lease begins at the caller's turn, not at Wait, so a late Wait may succeed with little of it left: use
+// [WithAutoRenew] if you call Wait later. If the manager knows at the first Wait that the lock is lost, the error matches
+// [ErrNotAcquired] and [ErrLost]. Wait then releases what is left of the lock, unless [Lock.Settled] was called before the
+// loss. The same rule holds for every call that waits by itself, and no function runs. Statistics and events count such a
+// lock as acquired and lost.
 func (l *Lock) Wait() Result { return Result(l.in().Wait()) }
 
 // Settled returns a channel that is closed when [Lock.Wait] would not block: the lock was
-// acquired, or has failed.
+// acquired, or has failed. A caller of Settled should always call [Lock.Unlock], even if Wait fails: it may be at work
+// already, so Wait releases nothing for it, and a key may stay taken until its lease or a grace period ends.
 func (l *Lock) Settled() <-chan struct{} { return l.in().Settled() }
 
 // Key returns the key in Redis, prefix included. A lock on several keys has no key, owner value or fencing token of its
@@ -71,7 +78,8 @@ func (l *Lock) ValidUntil() time.Time { return l.in().View().ValidUntil }
 func (l *Lock) Done() <-chan struct{} { return l.in().Done() }
 
 // Err returns the reason why the lock is not held, or nil while it is held or still waiting. The error is always the
-// same [*Error]. It wraps [ErrReleased], [ErrLost] (and its cause), or the reason that [Lock.Wait] returned.
+// same [*Error]. It wraps [ErrReleased], [ErrLost] (and its cause), or the reason why the lock was never granted. Err returns
+// at once, or within 100 ms if Redis has just reported the key gone: the manager is then looking up the cause.
 func (l *Lock) Err() error { return l.in().Err() }
 
 // Contended returns a channel that is closed when another caller waits for the key while this lock holds it, so that a

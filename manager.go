@@ -115,7 +115,7 @@ func (m *LockManager) Prefix() string { return m.manager.Opts.Prefix }
 
 // Lock starts to acquire the key and returns at once; [Lock.Wait] returns the outcome. [LockManager.Acquire] combines the
 // two. Callers in all processes get the lock in the order in which Redis received their requests. A caller whose turn has
-// not come when ctx ends leaves the queue. Once acquired, the lock lasts for ttl, even if ctx ends. If a waiter learns
+// not come when ctx ends leaves the queue. The lock lasts for ttl from its turn, even if ctx ends. If a waiter learns
 // late of its turn, the manager makes up for that afterwards: see
 // https://github.com/redislock/redislock/blob/main/docs/calls.md#choosing-a-ttl, also for the exceptions.
 //
@@ -256,8 +256,9 @@ func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shu
 // wait, a release that a second [Lock.Unlock] did not wait for, and the late original of a resent request. So call it
 // before the process exits. If you close the Redis client, do that afterwards.
 //
-// Close gives up a release that keeps failing, which Shutdown would retry. For a cancelled wait with [WithValue], it can
-// miss a grant that is on its way. In both cases the key stays taken until its lease ends.
+// Close gives up a release that keeps failing, which Shutdown would retry. For a cancelled wait with [WithValue], it
+// misses a grant whose message comes later than the reply to the cleanup. In both cases the key stays taken until its
+// lease ends.
 //
 // Close takes at most 2 s. If Redis has not answered by then, the error may match [context.DeadlineExceeded]. Pending
 // requests are left to run into the client's timeouts, which takes 5 to 30 s with a [redis.Client]. If Redis executes

@@ -40,6 +40,7 @@ import (
 //   - If load or the preceding get fails, Once returns that error unchanged, also to this manager's callers that were
 //     waiting for that call. Callers in other processes make their own attempt.
 //   - If the loading caller's ctx ends, that caller gets whatever load returns. If that is an error, another caller loads.
+//   - If the lock is lost before the loading caller is told of it, that caller fails, and another loads.
 //   - If load panics, the lock is released, and another caller loads.
 //   - If ctx holds the key itself, Once fails with [ErrReentrant]. If its session holds other locks, Once may fail with
 //     [ErrDeadlock]: such a caller joins the queue in Redis after one [WithDeadlockTimeout], so that a cycle can be
@@ -97,7 +98,7 @@ func loadLocked[T any](
 	defer func() { mine.end(id, err, concernsAll) }()
 	l := id.manager.start(ctx, lock.CallOnce, id.key, ttl, []LockOption{WithAutoRenew(UntilUnlock)})
 	if _, err := l.acquired(); err != nil {
-		concernsAll = !errs.HasEnded(ctx)
+		concernsAll = !errs.HasEnded(ctx) && !errors.Is(err, ErrLost) // after a loss, the waiters try for themselves
 		return value, err
 	}
 	outcome := l.lock.Run(l, func(ctx context.Context) error {

@@ -219,9 +219,7 @@ func WithAutoRenew(maxHold time.Duration) LockOption {
 // few milliseconds. ValidUntil itself is about 1 % of the TTL before the key expires.
 //
 // If the manager learns so late of a lock that less than d of its lease is left, the lock is lost before the caller is
-// told, and is not extended. [Lock.Wait] reports it as acquired, but Done is closed already, and [Lock.Err] matches
-// [ErrLost]. [LockManager.Do] runs its function with a cancelled context, so check that before the first step.
-// Instead, [LockManager.LockAll] may ask for its keys again, and [LockManager.TryLockAll] may fail with ErrLost.
+// told, and the call fails: see [Lock.Wait]. Instead, [LockManager.LockAll] may ask for its keys again.
 //
 // The price is that the lock survives only a shorter outage of Redis. To make up for some of that, [WithAutoRenew] renews it
 // more often: every (TTL - d) / 3. The margin does not help if the key is deleted or broken, or if the process is paused.

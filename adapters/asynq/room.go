@@ -121,6 +121,7 @@ func (r room) awaitPlace(ctx context.Context) (*redislock.Lock, error) {
 		}
 	}
 	if err := first.Wait().Err; err != nil {
+		_ = first.Release(now) // after Settled, Wait leaves what remains of a lost lock to its caller
 		return nil, err
 	}
 	return first, nil

@@ -34,7 +34,7 @@ var (
 	ErrReplica   = errors.New("the address leads to a replica, which has not become a master")
 	ErrTakenAway = errors.New("the key is gone or has another owner")
 
-	ErrReleasedByValue = errors.New("released") // by ReleaseValue of another manager
+	ErrReleasedByValue = errors.New("released") // by ReleaseValue
 )
 
 // Causes combines several errors into one with a one-line message. errors.Is and errors.As find each of them.

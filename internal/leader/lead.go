@@ -48,7 +48,7 @@ func (e *Elections) Lead(ctx context.Context, fn func(ctx context.Context) error
 		l, public := begin()
 		var last error
 		switch err := e.campaign(l); {
-		case err == nil:
+		case err == nil, !l.View().ValidUntil.IsZero(): // if the lock was granted and is lost, serveTerm only releases it
 			failures = 0
 			if held, err := e.serveTerm(ctx, l, public, fn); held {
 				return err

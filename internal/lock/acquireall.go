@@ -146,7 +146,7 @@ func (l *Lock) requestChunk(from, to, more int) (n int, reason error) {
 		}
 	}
 	for n = next; n < len(mk.locks); n++ {
-		if err := mk.locks[n].Wait().Err; err != nil {
+		if err := mk.locks[n].outcome.read().Err; err != nil {
 			return n, errors.Unwrap(err) // strip the call's name and the key
 		}
 	}
@@ -178,7 +178,7 @@ func (l *Lock) waitFor(n int) (lost, reason error) {
 	for {
 		select {
 		case <-next.Settled():
-			return nil, errors.Unwrap(next.Wait().Err)
+			return nil, errors.Unwrap(next.outcome.read().Err)
 		case <-mk.lost:
 			table.Mu.Lock()
 			if held := mk.countLeadingHeld(time.Now()); held < n {
@@ -231,7 +231,7 @@ func (l *Lock) holdAll() (n int, reason error) {
 	mk, now := l.multiKey, time.Now()
 	l.LoseIfKeyGone() // a renewal may have found one key gone while the reply for another was on its way
 	if n := mk.countLeadingHeld(now); n < len(mk.keys) {
-		return n, mk.locks[n].reason
+		return n, errs.Causes(errs.ErrNotAcquired, mk.locks[n].reason)
 	}
 	if mk.ctx.Err() != nil {
 		return mk.lastIndex(), mk.ctx.Err()

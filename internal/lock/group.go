@@ -27,7 +27,7 @@ type Group struct {
 	renewedFor    *Lease        // the re-entry whose WithAutoRenew renews the lease; nil if none does, or if all members do
 
 	lostMembers  int  // how many members are Lost and not unlocked yet
-	lossReported bool // the lease was lost, and its holders were notified
+	lossReported bool // the last holders were told of a loss, so the release reports none
 
 	extends map[chan error]*Lease // the member that each pending extension is for
 }

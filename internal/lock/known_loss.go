@@ -11,22 +11,33 @@ import (
 // When Redis says that a key is gone, its lease stays Held while the cause is looked up, because a holder is told only
 // once (G19).
 //
-// Invariant: meanwhile the lease is not re-entered, extended, converted, unlocked or detached. Those calls wait for the
-// loss, and report it.
+// Invariant: meanwhile the lease is not re-entered, extended, converted, unlocked or detached, nor said to be held by Err.
+// Those calls wait for the loss, and report it.
 
 // MarkKeyGone records that Redis no longer has the lease. The caller must call LoseIfKeyGone soon afterwards.
 func (l *Lease) MarkKeyGone() {
 	l.ensureExtras().keyGone = true
+	l.table.keysGone++
 	l.ForbidReuse() // the key must neither be passed on in memory nor linger (G20)
 }
 
 // isKeyGone reports whether MarkKeyGone was called for the lease, or for that of its group or of one of its parts.
 func (l *Lease) isKeyGone() bool {
 	if l.role == roleMultiKey {
-		return slices.ContainsFunc(l.caller.multiKey.locks, (*Lock).isKeyGone)
+		return l.caller.isPartGone()
 	}
 	x := l.InRedis().extra
 	return x != nil && x.keyGone
+}
+
+// isPartGone is isKeyGone for a multi-key lock. Err may be called once per key, so the parts are scanned only after a mark.
+func (l *Lock) isPartGone() bool {
+	mk := l.multiKey
+	if mk.keysGone != l.table.keysGone && slices.ContainsFunc(mk.locks, (*Lock).isKeyGone) {
+		return true
+	}
+	mk.keysGone = l.table.keysGone
+	return false
 }
 
 // LoseIfKeyGone moves a held lease to Lost if its key is gone, without waiting any longer for the cause.

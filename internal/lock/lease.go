@@ -155,13 +155,15 @@ type extras struct {
 	err     error // the cached result of Err
 
 	done      chan struct{}   // created by Done
-	settled   chan struct{}   // created by Settled
+	settled   chan struct{}   // set by Settled, unless the lock had ended by then
 	contended chan struct{}   // created by Contended
 	endHooks  *endHook        // the head of the list
 	search    *DeadlockSearch // created by DeadlockSearch
 	waitEnded func()          // called when the lock stops waiting
 	inProfile bool            // the lock is listed in the pprof profile: see WithProfile
 	keyGone   bool            // see MarkKeyGone
+
+	releasedByValue bool // by ReleaseValue of this manager, which is no call of the lock's own caller
 
 	scope     *scope // that of the call's context, if the lock is in a session
 	nested    *waits // the waits whose contexts descend from this lock's

@@ -1,6 +1,7 @@
 package lock
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -25,36 +26,6 @@ var alreadyClosed = func() chan struct{} {
 	return c
 }()
 
-// Wait blocks until the lock is acquired or has failed, and returns the result.
-func (l *Lock) Wait() Result {
-	if l.IsNone() {
-		return Result{Err: l.reason}
-	}
-	r := l.outcome.read()
-	if r.Err == nil && l.table.Opts.Profile && !l.part {
-		l.addToProfile()
-	}
-	return r
-}
-
-// Settled returns a channel that is closed when Wait would not block: the lock was acquired, or has failed.
-func (l *Lock) Settled() <-chan struct{} {
-	if l.IsNone() {
-		return alreadyClosed
-	}
-	l.table.Mu.Lock()
-	if l.readExtras().settled == nil && l.state == Waiting {
-		l.ensureExtras().settled = make(chan struct{})
-	}
-	settled := l.readExtras().settled
-	l.table.Mu.Unlock()
-	if settled == nil {
-		l.outcome.read() // the result is set, or is about to be
-		return alreadyClosed
-	}
-	return settled
-}
-
 // Done returns a channel that is closed when the lock is not held, for any reason (G7).
 func (l *Lock) Done() <-chan struct{} {
 	if l.IsNone() {
@@ -71,15 +42,25 @@ func (l *Lock) Done() <-chan struct{} {
 	return l.readExtras().done
 }
 
-// Err returns why the lock is not held, always as the same error, or nil while it is held or waits.
+// Err returns why the lock is not held, always as the same error, or nil while it is held or waits. If the key is known to
+// be gone, it waits for the cause.
 func (l *Lock) Err() error {
 	if l.IsNone() {
 		return l.reason
 	}
 	l.table.Mu.LockAsHolder()
 	defer l.table.Mu.UnlockAndRun()
+	l.awaitKnownLoss(context.Background(), 0)
 	l.LoseIfExpired(time.Now())
 	return l.callError()
+}
+
+// IsHeld reports whether the lock is held. Unlike Err, it does not wait for the cause of a loss.
+func (l *Lock) IsHeld() bool {
+	l.table.Mu.LockAsHolder()
+	defer l.table.Mu.UnlockAndRun()
+	l.LoseIfExpired(time.Now())
+	return l.isHeldByCaller() && !l.isKeyGone()
 }
 
 // Name returns the key in Redis, prefix included. It is empty for a multi-key lock.

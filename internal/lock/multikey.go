@@ -34,6 +34,7 @@ type multiKey struct {
 	locks []*Lock // the parts for the first keys: the held ones, then the requested ones
 
 	nextExpiryCheck time.Time // no part expires before this time; guarded by the manager's mutex
+	keysGone        uint64    // Table.keysGone when no part's key was gone; guarded likewise
 	overtime        *overtime // nil unless the call has outlasted its WithWaitTimeout; guarded likewise
 }
 

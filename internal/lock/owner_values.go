@@ -60,6 +60,7 @@ func (table *Table) UnlockValue(ctx context.Context, key, value string) error {
 		isExclusiveOnOneKey := !lease.IsShared() && !lease.IsPart()
 		if lease.Value == value && lease.isHeldByCaller() && isExclusiveOnOneKey {
 			locks = append(locks, lease.caller)
+			lease.ensureExtras().releasedByValue = true
 			lease.reserveValue()
 			lease.InRedis().WaiveMinHold()
 		}

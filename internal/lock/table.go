@@ -25,6 +25,7 @@ type Table struct {
 
 	// The rest is guarded by the mutex.
 	seq                uint64
+	keysGone           uint64    // counts the calls of MarkKeyGone
 	latestWatch        *ctxWatch // the newest context watch, which a new lock may share, or nil
 	renewals           timerHeap
 	heldLeases         heldLeases

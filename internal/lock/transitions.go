@@ -74,10 +74,9 @@ func (l *Lock) granted(now time.Time) {
 		l.session.granted(l)
 	}
 	l.reportHeld(now)
-	// The grant was learned within the loss margin. The timer would race with the caller, who could begin a step that
-	// outlasts the lease, and with a top-up of the lost lock (G7). A part that was only tried is left to holdMultiKey: its
-	// loss now would fail TryLockAll with ErrLost.
-	if l.untilMargin(now) <= 0 && (!l.part || !l.Try) {
+	// The grant was learned within the loss margin. The timer would race with a caller that goes by Settled, who could begin
+	// a step that outlasts the lease, and with a top-up of the lost lock (G7).
+	if l.untilMargin(now) <= 0 {
 		l.loseByExpiry()
 	}
 	l.settle(Result{Token: l.Token, ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
@@ -280,7 +279,6 @@ func (l *Lock) holdMultiKey(now time.Time) {
 			p.renewal.end = table.maxHoldEnd(l.Options, now)
 		}
 	}
-	mk.loseExpiredParts(now.Add(l.chosenMargin())) // before the caller is told, as in granted
 	l.settle(Result{ValidUntil: l.ValidUntil, Waited: now.Sub(l.Began)})
 }
 
@@ -350,6 +348,9 @@ func (l *Lease) leaveGroup() {
 		return
 	}
 	g.last = l
+	if l.state == Lost { // the release may come after the key has expired
+		g.lossReported = true
+	}
 	switch {
 	case g.Lease.state == Waiting:
 		g.Lease.Abandon(l.reason)

@@ -52,6 +52,7 @@ var acts = []act{
 	{"spread", (*actor).spread, several, anyManager},
 	{"take turns", (*actor).takeTurns, nil, anyManager},
 	{"miss the turn", (*actor).missTurn, nil, anyManager},
+	{"wait late", (*actor).waitLate, nil, anyManager},
 	{"read", (*actor).read, onMain, aLine},
 	{"alternate", (*actor).alternate, onMain, aLine},
 	{"convert", (*actor).convert, onMain, aLine},
@@ -196,6 +197,29 @@ func (a *actor) missTurn() {
 	if a.answered(ctx, c, l, l.Wait().Err) {
 		<-l.Done()
 		a.unlock(c)
+	}
+}
+
+// waitLate calls Wait long after Lock, as a consumer with a backlog does. Meanwhile the lock may expire, or be broken.
+func (a *actor) waitLate() {
+	key, ctx, start := a.ownKey(), context.Background(), a.manager.Lock
+	if a.shares() && a.oneIn(3) {
+		start = a.manager.RLock
+	}
+	c := a.claim("Lock or RLock, and Wait later,", key)
+	a.mix.locked(func() { c.late, c.aside = true, true })
+	l := start(ctx, key, c.ttl, a.options(c, true)...)
+	if a.sleep(2 * c.ttl); a.oneIn(3) {
+		a.breakKey(key)
+		a.sleep(prompt)
+	}
+	lost := errors.Is(l.Err(), redislock.ErrLost)
+	err := l.Wait().Err
+	if lost && !(errors.Is(err, redislock.ErrNotAcquired) && errors.Is(err, redislock.ErrLost)) {
+		a.mix.violation("known loss: %s was lost before Wait, which says: %v", c, err)
+	}
+	if a.answered(ctx, c, l, err) {
+		a.hold(c)
 	}
 }
 

@@ -137,6 +137,8 @@ func (m *mix) checkAnswer(c *claim) {
 		explained = c.service.stopped <= c.answered
 	case is(redislock.ErrLimit):
 		explained = len(m.limitCalls) > 0
+	case is(redislock.ErrLost) && c.late && !c.renews:
+	case is(redislock.ErrLost) && c.late && c.service.closed <= c.answered: // which has ended its renewals
 	case is(redislock.ErrNotAcquired) && c.tries, (is(redislock.ErrNotAcquired) || is(redislock.ErrLost)) && m.brokenDuring(c):
 	default:
 		explained = !m.calm(c.called, c.answered)
@@ -146,7 +148,7 @@ func (m *mix) checkAnswer(c *claim) {
 	}
 	for _, v := range m.vacancies {
 		from := max(v.from, c.called)
-		if until := min(v.until, c.answered); len(c.keys) == 1 && v.key == c.keys[0] && m.afterCalm(from, 2*time.Second) < until {
+		if until := min(v.until, c.answered); !c.late && len(c.keys) == 1 && v.key == c.keys[0] && m.afterCalm(from, 2*time.Second) < until {
 			m.story.violation("idle: %s waits from %s to %s although %s is free", c, seconds(from), seconds(until), v.key)
 		}
 	}
@@ -202,7 +204,7 @@ func (m *mix) checkLoss(c *claim) {
 // not made up for in a quorum or with WithReplicas.
 func (m *mix) checkFullLease(c *claim) {
 	hadTime := c.lease-c.margin > prompt && c.over < c.service.closed
-	promised := c.waited && m.topology != inQuorum && !c.service.replicas
+	promised := c.waited && !c.late && m.topology != inQuorum && !c.service.replicas
 	if !promised || !hadTime || slices.ContainsFunc(m.troubles, func(t trouble) bool {
 		return !t.ofPause && t.from <= c.over && t.until > c.answered+prompt/10
 	}) {
@@ -339,7 +341,7 @@ func (m *mix) checkLapse(l lapse) {
 	for _, c := range m.claims {
 		switch {
 		case !slices.Contains(c.keys, l.key):
-		case c.lock == nil && mayBeGivenBack(c.called, c.answered):
+		case c.lock == nil && (mayBeGivenBack(c.called, c.answered) || c.late && errors.Is(c.err, redislock.ErrLost)):
 			return
 		case c.lock == nil || !shared && !c.vague && !slices.Contains(c.values, l.value):
 		case c.kept && (shared || l.set <= c.over), m.afterCalm(c.over, prompt) > l.at:

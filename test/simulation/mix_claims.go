@@ -77,6 +77,9 @@ func (a *actor) answered(ctx context.Context, c *claim, l *redislock.Lock, err e
 		return false
 	}
 	lease, waited := time.Until(l.ValidUntil()), inside.WasQueued(l)
+	if lease <= c.margin {
+		m.violation("known loss: %s is told of a lock with %v left", c, lease)
+	}
 	m.locked(func() { c.lock, c.lease, c.waited = l, lease, waited })
 	a.begins(c, c.called)
 	done := uses(l.Done)()

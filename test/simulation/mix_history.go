@@ -65,6 +65,7 @@ type claim struct {
 	nested  bool // its session may hold another lock
 	chosen  bool // it has a value of the caller's choice
 	aside   bool // it does not simply join the line when it is called
+	late    bool // its caller asks for the answer long after it has come
 	minHold time.Duration
 	linger  time.Duration
 	margin  time.Duration // of WithLossMargin

@@ -76,9 +76,9 @@ func TestReleaseValueBeforeTheGrantArrives(t *testing.T) {
 		synctest.Wait()
 
 		grant()
-		require.NoError(t, l.Wait().Err)
-		time.Sleep(50 * time.Millisecond)
+		harness.RequireTakesAtMost(t, 50*time.Millisecond, func() { <-l.Done() })
 		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+		require.ErrorIs(t, l.Wait().Err, redislock.ErrNotAcquired)
 		require.NoError(t, own.Unlock())
 	})
 }

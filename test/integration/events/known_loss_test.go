@@ -50,7 +50,6 @@ func (r holderRequest) findKeyGone(t *testing.T, b *harness.Bubble, d *harness.D
 	lookUp = d.HoldRequest(protocol.DigestOf("check.lua"))
 	reply()
 	synctest.Wait()
-	harness.RequireTakesAtMost(t, 0, func() { require.NoError(t, l.Err()) })
 	require.False(t, harness.IsClosed(l.Done()))
 	return l, lookUp
 }
@@ -66,6 +65,10 @@ func TestNoCallSucceedsOnAKeyThatIsKnownToBeGone(t *testing.T) {
 			ended, cancel := context.WithCancel(ctx)
 			cancel()
 			harness.RequireTakesAtMost(t, 0, func() { require.ErrorIs(t, l.Release(ended), redislock.ErrLost) })
+		},
+		"Err": func(t *testing.T, _ *redislock.LockManager, l *redislock.Lock) {
+			require.ErrorIs(t, l.Err(), redislock.ErrLost)
+			require.True(t, harness.IsClosed(l.Done()))
 		},
 		"Detach":     func(t *testing.T, _ *redislock.LockManager, l *redislock.Lock) { require.Error(t, l.Detach()) },
 		"TryUpgrade": func(t *testing.T, _ *redislock.LockManager, l *redislock.Lock) { require.Error(t, l.TryUpgrade(ctx)) },
@@ -160,5 +163,51 @@ func TestLockAllIsNotGrantedWithAKeyThatIsKnownToBeGone(t *testing.T) {
 		time.Sleep(notify.HolderLookupTimeout)
 		harness.RequireWaiting(t, all)
 		require.NoError(t, all.Unlock())
+	})
+}
+
+func TestErrDuringTheLookupReportsTheBreak(t *testing.T) {
+	const reason = "deploy hangs"
+	for _, request := range slices.Concat(holderRequests, sharedLeases[3:]) {
+		t.Run(request.name, func(t *testing.T) {
+			harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+				defer d.HoldIncoming(reason)()
+				l, lookUp := request.findKeyGone(t, b, d, func() { breakHolder(t, b.Another(t).Manager, redislock.WithReason(reason)) })
+				time.AfterFunc(time.Millisecond, lookUp)
+				harness.RequireTakesAtMost(t, time.Millisecond, func() { require.ErrorIs(t, l.Err(), redislock.ErrBroken) })
+			})
+		})
+	}
+}
+
+// deleteBeforeARenewal returns as a renewal of "key" has found it gone. The lookup of the cause hangs.
+func deleteBeforeARenewal(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+	time.Sleep(90 * time.Second) // Redis has the scripts
+	t.Cleanup(d.HoldRequest(protocol.DigestOf("check.lua")))
+	b.Server.Del("key")
+	for d.Request.Load() != nil {
+		time.Sleep(notify.HolderLookupTimeout / 2)
+	}
+}
+
+func TestFirstWaitDuringTheLookupFails(t *testing.T) {
+	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+		l := b.Manager.Lock(ctx, "key", time.Minute, redislock.WithAutoRenew(time.Hour))
+		deleteBeforeARenewal(t, b, d)
+		require.False(t, harness.IsClosed(l.Done()))
+		require.ErrorIs(t, l.Wait().Err, redislock.ErrLost)
+	})
+}
+
+func TestElectorDoesNotLeadDuringTheLookup(t *testing.T) {
+	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+		e := b.Manager.Elector("key", time.Minute)
+		go func() { _ = e.Run(t.Context()) }()
+		time.Sleep(time.Second)
+		term, _, leads := e.Context()
+		require.True(t, leads)
+		deleteBeforeARenewal(t, b, d)
+		require.NoError(t, term.Err())
+		harness.RequireTakesAtMost(t, 0, func() { require.False(t, e.IsLeader()) })
 	})
 }

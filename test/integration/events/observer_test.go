@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -343,5 +345,23 @@ func TestObserverSeesWhichHolderWasWaitedFor(t *testing.T) {
 			}
 		}
 		require.Equal(t, []map[string]string{nil, note, nil}, notes)
+	})
+}
+
+// The readers are told of the expiry, and the release of their shared lease then finds the key gone.
+func TestExpiredReadersAreReportedLostOnce(t *testing.T) {
+	observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
+		const n = 3
+		readers, writer := harness.ReaderGroup(t, b, n, 10*time.Second)
+		require.NoError(t, writer.Unlock())
+		require.NoError(t, readers[n-1].Wait().Err)
+		time.Sleep(time.Second)
+		b.Server.Del("key")
+		b.Server.Del(protocol.KeysOf("key").Sharers)
+		time.Sleep(time.Minute)
+		losses := slices.DeleteFunc(w.of("key"), func(e redislock.Event) bool { return e.Kind != redislock.EventLost })
+		require.Len(t, losses, n)
+		s := b.Manager.Stats()
+		require.EqualValues(t, n, s.Expired+s.TakenAway)
 	})
 }

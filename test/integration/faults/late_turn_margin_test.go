@@ -2,12 +2,15 @@ package faults
 
 import (
 	"context"
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -42,12 +45,12 @@ func TestTurnWithinTheLossMarginIsLostFirst(t *testing.T) {
 					defer cancel()
 					whenTold := make(chan error)
 					go func() {
-						l.Wait()
+						<-l.Settled() // Wait would find the loss by itself
 						whenTold <- context.Cause(work)
 					}()
 					p.handOver(t, holder, marginStall)
 					require.ErrorIs(t, harness.Receive(t, whenTold), redislock.ErrLost)
-					require.NoError(t, l.Wait().Err)
+					require.ErrorIs(t, l.Wait().Err, redislock.ErrNotAcquired)
 
 					time.Sleep(time.Until(l.ValidUntil()) - time.Nanosecond)
 					require.True(t, p.Server.Exists("key"), "the key is taken until the lease ends")
@@ -64,31 +67,65 @@ func TestFreeKeyWithinTheLossMarginIsLostFirst(t *testing.T) {
 	withLateTurn(t, func(t *testing.T, p *lateTurn) {
 		for range marginRaces {
 			p.stall(marginStall)
-			var began error
-			_, err := p.Manager.TryDo(ctx, "key", marginTTL, func(ctx context.Context) error {
-				began = context.Cause(ctx)
-				return nil
-			}, withMargin)
-			require.ErrorIs(t, began, redislock.ErrLost)
+			ran, err := p.Manager.TryDo(ctx, "key", marginTTL, func(context.Context) error { return errors.New("ran") }, withMargin)
+			require.False(t, ran)
+			require.ErrorIs(t, err, redislock.ErrNotAcquired)
 			require.ErrorIs(t, err, redislock.ErrLost)
-			time.Sleep(marginTTL)
+			synctest.Wait()
+			require.False(t, p.Server.Exists("key"), "nobody unlocks after a failure")
 		}
 	})
 }
 
-// The timer may also lose one of the keys before the call has them all, which fails the call.
 func TestSeveralKeysWithinTheLossMarginAreLostFirst(t *testing.T) {
 	withLateTurn(t, func(t *testing.T, p *lateTurn) {
 		for range marginRaces {
 			p.stall(marginStall)
-			l, err := p.Manager.TryLockAll(ctx, []string{"key", "other"}, marginTTL, withMargin)
-			if err == nil {
-				err = l.Err()
-				require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
-			}
+			_, err := p.Manager.TryLockAll(ctx, []string{"key", "other"}, marginTTL, withMargin)
+			require.ErrorIs(t, err, redislock.ErrNotAcquired)
 			require.ErrorIs(t, err, redislock.ErrLost)
-			time.Sleep(marginTTL)
+			synctest.Wait()
+			require.Empty(t, p.Taken("key", "other"))
 		}
+	})
+}
+
+func TestLeadCampaignsAgainAfterATurnWithinTheLossMargin(t *testing.T) {
+	withLateTurn(t, func(t *testing.T, p *lateTurn) {
+		holder := harness.Acquire(t, p.other, "key", time.Hour)
+		terms, result := harness.Lead(ctx, p.Manager, marginTTL, withMargin)
+		p.handOver(t, holder, marginStall)
+		var term harness.Reign
+		harness.RequireTakesAtMost(t, 500*time.Millisecond, func() { term = <-terms }) // the lost lease has 1.3 s left
+		require.NoError(t, term.Ctx.Err())
+		term.Result <- nil
+		require.NoError(t, <-result)
+	})
+}
+
+// Once takes no margin, so here the notice of a Break overtakes the grant.
+func TestOnceFailsOnlyTheCallerWhoseLockWasLost(t *testing.T) {
+	withLateTurn(t, func(t *testing.T, p *lateTurn) {
+		harness.ListenForNotices(t, p.Manager)
+		holder, results := harness.Acquire(t, p.other, "key", time.Hour), make(chan error, 2)
+		for range 2 {
+			go func() {
+				_, err := redislock.Once(ctx, p.Manager, "key", time.Minute,
+					func(context.Context) (int, bool, error) { return 0, false, nil }, func(context.Context) (int, error) { return 1, nil })
+				results <- err
+			}()
+		}
+		time.Sleep(time.Second)
+		deliver := p.network.HoldIncoming(protocol.GrantChannel)
+		require.NoError(t, holder.Unlock())
+		info, err := p.other.Inspect(ctx, "key")
+		require.NoError(t, err)
+		require.NoError(t, p.other.Break(ctx, "key", info.Holders[0].ID))
+		synctest.Wait()
+		deliver()
+		outcomes := []error{<-results, <-results}
+		require.Contains(t, outcomes, error(nil))
+		require.ErrorIs(t, errors.Join(outcomes...), redislock.ErrLost)
 	})
 }
 

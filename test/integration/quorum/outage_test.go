@@ -230,7 +230,7 @@ func TestQuorumUnlockReportsALossThatACheckHasJustFound(t *testing.T) {
 					p.Ways[i].Meets("check.lua", harness.Fate{After: 50 * time.Millisecond})
 				}
 				time.Sleep(time.Second + 10*time.Millisecond) // the oldest lock is checked each second
-				require.NoError(t, held.Err(), "the holder has not been told yet")
+				require.False(t, harness.IsClosed(held.Done()), "the holder has been told already")
 				err := held.Unlock()
 				require.ErrorIs(t, err, redislock.ErrNotHeld)
 				require.ErrorIs(t, err, redislock.ErrLost)
@@ -254,7 +254,7 @@ func TestQuorumUnlockDuringCloseReportsALossThatACheckHasJustFound(t *testing.T)
 		time.Sleep(time.Second + 50*time.Millisecond)
 		go p.Close()
 		synctest.Wait()
-		require.NoError(t, held.Err(), "the holder has not been told yet")
+		require.False(t, harness.IsClosed(held.Done()), "the holder has been told already")
 		require.ErrorIs(t, held.Unlock(), redislock.ErrLost)
 	})
 }
@@ -272,7 +272,7 @@ func TestQuorumReentryReportsALossThatACheckHasJustFound(t *testing.T) {
 			p.Ways[i].Meets("check.lua", harness.Fate{After: 50 * time.Millisecond})
 		}
 		time.Sleep(time.Second + 10*time.Millisecond)
-		require.NoError(t, earlier.Err(), "the holder has not been told yet")
+		require.False(t, harness.IsClosed(earlier.Done()), "the holder has been told already")
 		later := p.Lock(held, "key", time.Second, redislock.WithReentry())
 		require.ErrorIs(t, earlier.Unlock(), redislock.ErrLost)
 		require.ErrorIs(t, later.Wait().Err, redislock.ErrLost)
