@@ -14,7 +14,7 @@ import (
 type answer struct {
 	Request string // the digest of the request that it belongs to
 	Form    string `json:",omitempty"` // the request's formDigest
-	Service string // the digest of its manager's prefix; empty if an earlier release has stored it
+	Service string `json:",omitempty"` // under a sharedName, the digest of its manager's prefix; empty if it is for all
 	Status  int
 	Head    http.Header // the values that the handler has added or set
 	Body    []byte
@@ -23,7 +23,7 @@ type answer struct {
 	Extended []string `json:",omitempty"`
 	Replaced []string `json:",omitempty"`
 
-	// Raw repeats the headers of Head that are not UTF-8, which a JSON string cannot hold. Earlier releases ignore it.
+	// Raw repeats the headers of Head that are not UTF-8, which a JSON string cannot hold.
 	Raw map[string][][]byte `json:",omitempty"`
 }
 

@@ -7,8 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"slices"
-	"time"
 
 	"github.com/redislock/redislock"
 )
@@ -44,7 +42,8 @@ func (x *exchange) withRequest(ctx context.Context, f func(*http.Request)) {
 
 // carryOut calls the handler under the key's lock, unless an answer is stored by then.
 func (x *exchange) carryOut(k key, next http.Handler) {
-	held, err := x.lock(k)
+	lock, err := x.Locks.Acquire(x.r.Context(), "idempotency:lock:"+digest(x.caller, k.plain), lease,
+		redislock.WithAutoRenew(redislock.UntilUnlock), redislock.WithWaitTimeout(x.Wait))
 	if errors.As(err, new(*redislock.HeldError)) {
 		x.refuse(x.w, http.StatusConflict, "A request with this Idempotency-Key is under way", "")
 		return
@@ -53,19 +52,20 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		x.unavailable(err)
 		return
 	}
-	defer func() { held.release() }() // also after a panic
+	handedOver := false
+	defer func() { // also after a panic
+		if !handedOver {
+			release(lock)
+		}
+	}()
 	if x.replay(k.sought()) {
 		return
 	}
 	request, stop := outlastClient(x.w, x.r)
 	defer stop()
-	ctx := request
-	for _, lock := range held {
-		var cancel context.CancelFunc
-		ctx, cancel = lock.Context(ctx)
-		defer cancel()
-	}
-	if err := held.err(); err != nil { // the look took so long that another request may have followed
+	ctx, cancel := lock.Context(request)
+	defer cancel()
+	if err := lock.Err(); err != nil { // the look took so long that another request may have followed
 		x.unavailable(err)
 		return
 	}
@@ -81,7 +81,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	lasting := context.WithoutCancel(x.r.Context())
 	silent := !recorded.wrote
 	a := recorded.answer(x.request)
-	result, cause := outcomeOf(ctx, request, held, a, silent, recorded.overflowed)
+	result, cause := outcomeOf(ctx, request, lock, a, silent, recorded.overflowed)
 	switch result {
 	case finished:
 		x.warnIfDoubtful(a, whyEnded(request) != nil, recorded.hidden)
@@ -102,13 +102,13 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 			"The request may have taken effect. It is not carried out again with this Idempotency-Key.")
 	}
 	if result.isStored() {
-		a.Form, a.Service = x.form, x.service()
+		a.Form = x.form
 		if err := x.keep(lasting, x.caller, k, a); err != nil {
-			go func(held locks) {
-				defer held.release()
+			handedOver = true
+			go func() {
+				defer release(lock)
 				x.keepTrying(lasting, k, a, err)
-			}(held)
-			held = nil
+			}()
 		}
 	}
 	a.send(x.w)
@@ -138,9 +138,9 @@ const (
 // isStored reports whether retries get the same response. Otherwise they run the handler again.
 func (o outcome) isStored() bool { return o == finished || o == unknown || o == tooLarge }
 
-// outcomeOf judges a handler that has returned. ctx was its context, which ends with request and with the locks.
-func outcomeOf(ctx, request context.Context, held locks, a *answer, silent, overflowed bool) (_ outcome, cause error) {
-	interrupted, ended, notHeld := context.Cause(ctx), whyEnded(request), held.err()
+// outcomeOf judges a handler that has returned. ctx was its context, which ends with request and with the lock.
+func outcomeOf(ctx, request context.Context, lock *redislock.Lock, a *answer, silent, overflowed bool) (_ outcome, cause error) {
+	interrupted, ended, notHeld := context.Cause(ctx), whyEnded(request), lock.Err()
 	switch {
 	case silent && ended != nil:
 		return unknown, ended
@@ -158,41 +158,10 @@ func outcomeOf(ctx, request context.Context, held locks, a *answer, silent, over
 	return finished, nil
 }
 
-// locks are those of one request: one for each spelling of its key that has to be locked.
-type locks []*redislock.Lock
-
-// lock acquires all locks of a key within Wait, or none. They are separate locks, so that each has a fencing token.
-func (x *exchange) lock(k key) (held locks, err error) {
-	end := time.Now().Add(x.Wait)
-	for _, spelling := range k.locked() {
-		wait := max(time.Until(end), min(x.Wait, time.Second)) // the last one needs time for a round trip
-		lock, err := x.Locks.Acquire(x.r.Context(), "idempotency:lock:"+digest(x.caller, spelling), lease,
-			redislock.WithAutoRenew(redislock.UntilUnlock), redislock.WithWaitTimeout(wait))
-		if err != nil {
-			held.release()
-			return nil, err
-		}
-		held = append(held, lock)
-	}
-	return held, nil
-}
-
-// err returns nil if all locks are still held.
-func (l locks) err() error {
-	for _, lock := range l {
-		if err := lock.Err(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (l locks) release() {
+func release(lock *redislock.Lock) {
 	ctx, cancel := context.WithTimeout(context.Background(), maxRelease)
 	defer cancel()
-	for _, lock := range slices.Backward(l) {
-		_ = lock.Release(ctx) // the manager logs a failed release
-	}
+	_ = lock.Release(ctx) // the manager logs a failed release
 }
 
 func (x *exchange) isRequestOf(a *answer) bool {

@@ -12,8 +12,7 @@ import (
 // A key is an Idempotency-Key in its spellings. The draft asks for a quoted string (RFC 8941, section 3.3.3), and many
 // clients send the bare text; both mean the same key.
 //
-// The names in Redis are made from a spelling, and instances of other releases know only the one that was sent. So a
-// request is locked and stored under that one, and under whichever else makes the other spellings meet it.
+// A request is locked and stored under the plain spelling. Earlier releases have stored answers under the others too.
 type key struct {
 	sent   string
 	plain  string // bare, unless that would begin with a quote
@@ -65,23 +64,12 @@ func unquote(s string) (string, error) {
 	return "", errors.New("the closing quote is missing")
 }
 
-// locked returns the spellings to lock, in the order that every request keeps.
-func (k key) locked() []string { return slices.Compact([]string{k.plain, k.sent}) }
-
 // sought returns the spellings under which the key's answer may be stored.
 func (k key) sought() []string {
 	if k.sent == k.quoted {
 		return slices.Compact([]string{k.sent, k.plain})
 	}
 	return slices.Compact([]string{k.sent, k.plain, k.quoted})
-}
-
-// stored returns the spellings under which to store the answer.
-func (k key) stored() []string {
-	if k.sent == k.quoted {
-		return []string{k.sent} // which every spelling seeks
-	}
-	return k.locked()
 }
 
 // digest hashes the parts into a name of fixed length. Each part is prefixed with its length, so different parts give

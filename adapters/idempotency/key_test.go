@@ -1,6 +1,7 @@
 package idempotency_test
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -102,8 +103,7 @@ func TestKeyCanBeRequired(t *testing.T) {
 	}
 }
 
-// The tests below imitate an instance of the release 8db097d, which takes the key as it is sent.
-
+// releasedName is the digest under which the release 8db097d stores a response. It takes the key as it is sent.
 func releasedName(key string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "0:%d:%s", len(key), key)))
 }
@@ -122,26 +122,28 @@ func TestResponseStoredByTheOldReleaseIsReplayed(t *testing.T) {
 	}
 }
 
-func TestOldAndNewInstancesExcludeEachOther(t *testing.T) {
+func TestEverySpellingHasTheSameLockAndOneStoredResponse(t *testing.T) {
 	for _, key := range spellings {
 		t.Run(key, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				locks, name := redislocktest.New(t), releasedName(key)
-				s := &shop{status: http.StatusCreated, work: takes(10 * time.Second)}
-				h, answers := instance(t, s, locks), make(chan *httptest.ResponseRecorder)
-				held := locks.Hold("idempotency:lock:"+name, time.Hour)
-				go func() { answers <- send(h, key, "tea") }()
-				time.Sleep(20 * time.Second)
-				require.Zero(t, s.orders.Load())
-				require.NoError(t, held.Unlock())
-
-				time.Sleep(time.Second)
-				_, err := locks.TryLock(t.Context(), "idempotency:lock:"+name, time.Second)
-				require.ErrorIs(t, err, redislock.ErrNotAcquired)
-				requireOrder(t, <-answers, 1, "tea")
-				require.JSONEq(t, fmt.Sprintf(`{"Request":"%x","Service":"%x","Status":201,"Head":{"Location":["/orders/1"]},"Body":"b3JkZXIgMTogdGVh"}`,
-					sha256.Sum256([]byte("4:POST7:/orders3:tea")), sha256.Sum256([]byte("0:"))), locks.Client().Get(t.Context(), "idempotency:answer:"+name).Val())
+				locks := redislocktest.New(t)
+				s := &shop{status: http.StatusCreated, work: func(context.Context, int32) {
+					require.Equal(t, "idempotency:lock:"+releasedName("b"), lockKey(t, locks))
+				}}
+				requireOrder(t, send(instance(t, s, locks), key, "tea"), 1, "tea")
+				require.Equal(t, []string{fmt.Sprintf("idempotency:answer:%x", sha256.Sum256([]byte("0:1:b0:")))},
+					locks.Client().Keys(t.Context(), "idempotency:answer:*").Val())
 			})
 		})
+	}
+}
+
+func TestRetryNeedsNoLockWhateverTheSpelling(t *testing.T) {
+	locks := redislocktest.New(t)
+	h := behind(t, idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody}, &shop{status: http.StatusCreated})
+	requireOrder(t, send(h, `"b"`, "tea"), 1, "tea")
+	require.NoError(t, locks.Close())
+	for _, key := range spellings {
+		requireOrder(t, send(h, key, "tea"), 1, "tea")
 	}
 }

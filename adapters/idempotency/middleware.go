@@ -164,13 +164,14 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	x.form = formDigest(r, body)
 	x.withRequest(r.Context(), func(r *http.Request) { x.caller = m.Caller(r) })
 	x.warnIfCallerIsMissing()
-	if x.replay(lines[:1]) { // most retries end here; an earlier release may have accepted a key that is malformed
-		return
-	}
 	k, err := parseKey(lines)
 	if err != nil {
-		m.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
+		if !x.replay(lines[:1]) { // an earlier release may have stored an answer under it
+			m.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
+		}
 		return
 	}
-	x.carryOut(k, next)
+	if !x.replay(k.sought()) { // most retries need no lock
+		x.carryOut(k, next)
+	}
 }

@@ -1,6 +1,8 @@
 package idempotency_test
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -43,14 +45,18 @@ func TestServicesWithDifferentPrefixesShareNoResponses(t *testing.T) {
 	})
 }
 
-func TestServiceWithAPrefixSharesResponsesWithItsEarlierRelease(t *testing.T) {
+func TestResponseUnderASharedNameIsReplayedOnlyByItsService(t *testing.T) {
 	locks := redislocktest.New(t)
-	service, client := withPrefix(t, locks, "shop:", 1), locks.Client()
-	require.NoError(t, client.Set(t.Context(), "idempotency:answer:"+releasedName("old"), releasedAnswer, 0).Err())
-	requireOrder(t, send(service, "old", "tea"), 7, "tea")
+	service, other, client := withPrefix(t, locks, "shop:", 1), withPrefix(t, locks, "other:", 20), locks.Client()
+	require.NoError(t, client.Set(t.Context(), "idempotency:answer:"+releasedName("for all"), releasedAnswer, 0).Err())
+	requireOrder(t, send(service, "for all", "tea"), 7, "tea")
 
-	requireOrder(t, send(service, "new", "tea"), 1, "tea")
-	require.Contains(t, client.Get(t.Context(), "idempotency:answer:"+releasedName("new")).Val(), "/orders/1")
+	marked := fmt.Sprintf(`{"Service":"%x",%s`, sha256.Sum256([]byte("5:shop:")), releasedAnswer[1:]) // as 4050c60f stores it
+	require.NoError(t, client.Set(t.Context(), "idempotency:answer:"+releasedName("key"), marked, 0).Err())
+	for range 2 {
+		requireOrder(t, send(other, "key", "tea"), 20, "tea")
+		requireOrder(t, send(service, "key", "tea"), 7, "tea")
+	}
 }
 
 func TestHandlerCanMoveTheDeadlinesOfItsConnection(t *testing.T) {

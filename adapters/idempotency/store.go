@@ -21,21 +21,21 @@ const notStored = "idempotency: a response was not stored, so its request can be
 // which FIPS 140 mode forbids.
 const getScript = `return redis.call('GET', KEYS[1])`
 
-// namesOf returns where an answer may be stored. The first name is common to all services on a Redis, and the only one
-// that instances of earlier releases know. The second is for when another service has taken the first.
-func (c *Config) namesOf(caller, spelling string) []string {
-	const prefix = "idempotency:answer:"
-	return []string{prefix + digest(caller, spelling), prefix + digest(caller, spelling, c.Locks.Prefix())}
+const namePrefix = "idempotency:answer:"
+
+// name returns where this service stores an answer. A service is those who share locks.
+func (c *Config) name(caller, spelling string) string {
+	return namePrefix + digest(caller, spelling, c.Locks.Prefix())
 }
 
-// service identifies those who share locks, and thus answers.
-func (c *Config) service() string { return digest(c.Locks.Prefix()) }
+// sharedName returns where earlier releases have stored answers, of any service on the Redis. It is only read.
+func sharedName(caller, spelling string) string { return namePrefix + digest(caller, spelling) }
 
 // find returns this service's answer under the first of the spellings that has one, or nil.
 func (c *Config) find(ctx context.Context, caller string, spellings []string) (*answer, error) {
 	var names []string
 	for _, spelling := range spellings {
-		names = append(names, c.namesOf(caller, spelling)...)
+		names = append(names, sharedName(caller, spelling), c.name(caller, spelling))
 	}
 	values, err := c.get(ctx, names, func(pipe redis.Pipeliner, name string) { pipe.Eval(ctx, getScript, []string{name}) })
 	if redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command") { // no scripts here
@@ -49,7 +49,7 @@ func (c *Config) find(ctx context.Context, caller string, spellings []string) (*
 		if err != nil {
 			return nil, fmt.Errorf("decode the stored response: %w", err)
 		}
-		if a.Service == "" || a.Service == c.service() {
+		if a.Service == "" || a.Service == digest(c.Locks.Prefix()) {
 			return a, nil
 		}
 	}
@@ -108,28 +108,13 @@ func isMissing(err error) bool {
 	return errors.Is(err, redis.Nil) && !strings.Contains(err.Error(), "all sentinels specified in configuration are unreachable")
 }
 
-// keep stores an answer. If a lost lock has led to two answers, the first one is found.
+// keep stores an answer. If a lost lock has led to two answers, the first one stays.
 func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) error {
 	value, err := a.encode()
 	if err != nil {
 		return err
 	}
-	for _, spelling := range k.stored() {
-		for _, name := range c.namesOf(caller, spelling) {
-			var stored bool
-			err := c.pastClosedConns(func() (err error) {
-				stored, err = c.Redis.SetNX(ctx, name, value, c.Lifetime).Result()
-				return err
-			})
-			if err != nil {
-				return err
-			}
-			if stored {
-				break
-			}
-		}
-	}
-	return nil
+	return c.pastClosedConns(func() error { return c.Redis.SetNX(ctx, c.name(caller, k.plain), value, c.Lifetime).Err() })
 }
 
 // keepTrying stores an answer after keep has failed with err. It gives up after a minute.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -213,6 +214,10 @@ another request with that key: 422
 			t.Run(commits[0]+" to "+commits[1], func(t *testing.T) {
 				s, dir := newSite(t, ""), t.TempDir()
 				start(t, commits[0], s.url, "store", dir).finish(t)
+				want := want
+				if slices.Contains(format1[:2], commits[1]) { // these do not find the checkout's responses, and must be stopped first
+					want = strings.Replace(want, "first answer", "second answer", 1)
+				}
 				require.Equal(t, want, start(t, commits[1], s.url, "open", dir).finish(t))
 			})
 		}
