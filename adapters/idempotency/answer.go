@@ -15,6 +15,7 @@ type answer struct {
 	Request string // the digest of the request that it belongs to
 	Form    string `json:",omitempty"` // the request's formDigest
 	Service string `json:",omitempty"` // under a sharedName, the digest of its manager's prefix; empty if it is for all
+	Sender  string `json:",omitempty"` // the request's credentialsDigest; empty with a Caller, and from earlier releases
 	Status  int
 	Head    http.Header // the values that the handler has added or set
 	Body    []byte

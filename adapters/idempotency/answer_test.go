@@ -49,7 +49,7 @@ func TestMiddlewareLeavesHeadersUnchanged(t *testing.T) {
 		w.Header().Del("X-Frame-Options")
 		w.Header().Set("Location", "/orders/1")
 	})
-	h := outer(behind(t, idempotency.Config{Locks: locks.LockManager, Redis: locks.Client(), Caller: nobody}, handler))
+	h := outer(behind(t, forCaller(locks, "ann"), handler))
 	for _, id := range []string{"first", "second"} {
 		want := send(outer(handler), "key", "tea", "Id", id).Header()
 		if id == "second" {

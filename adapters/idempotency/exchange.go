@@ -23,6 +23,7 @@ type exchange struct {
 	r       *http.Request
 	body    []byte // of r, which has been read
 	caller  string
+	sender  string // its credentialsDigest, if caller is empty
 	request string // its digest
 	form    string // its formDigest
 }
@@ -102,12 +103,13 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 			"The request may have taken effect. It is not carried out again with this Idempotency-Key.")
 	}
 	if result.isStored() {
-		a.Form = x.form
-		if err := x.keep(lasting, x.caller, k, a); err != nil {
+		a.Form, a.Sender = x.form, x.sender
+		kept := x.shareable(a)
+		if err := x.keep(lasting, x.caller, k, kept); err != nil {
 			handedOver = true
 			go func() {
 				defer release(lock)
-				x.keepTrying(lasting, k, a, err)
+				x.keepTrying(lasting, k, kept, err)
 			}()
 		}
 	}
@@ -176,11 +178,14 @@ func (x *exchange) replay(spellings []string) (answered bool) {
 		x.unavailable(err)
 	case a == nil:
 		return false
+	case a.Sender != "" && a.Sender != x.sender: // first, so that a stranger cannot try out what the request was
+		x.refuse(x.w, http.StatusUnprocessableEntity, "This Idempotency-Key was used with other credentials",
+			"The response is only for the same Authorization, X-API-Key, cookies and client certificate. This request is not carried out.")
 	case !x.isRequestOf(a):
 		x.refuse(x.w, http.StatusUnprocessableEntity, "This Idempotency-Key belongs to a different request", "")
 	default:
 		x.w.Header().Set("Idempotent-Replayed", "true")
-		a.send(x.w)
+		x.shareable(a).send(x.w) // earlier releases have stored cookies
 	}
 	return true
 }

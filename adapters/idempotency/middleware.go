@@ -35,6 +35,9 @@ type Config struct {
 	// value when the request is resent. Callers never get the response to another caller's request, even if they know
 	// or guess the key. So the login has to run before the middleware, and Caller must not trust a header that the client
 	// chooses. Caller may read the body, and is required.
+	//
+	// If it returns "", as for a guest, no cookie is stored, and the response is replayed only for the same credentials:
+	// Authorization, X-API-Key, all cookies, and the client certificate. A retry with others gets a 422.
 	Caller func(*http.Request) string
 
 	Lifetime time.Duration // how long a response is stored; default 24 h
@@ -93,8 +96,9 @@ type middleware struct {
 // different prefixes share neither locks nor responses.
 //
 // The middleware itself responds with 400 if the key is malformed or the body cannot be read, 409 if a request with the
-// same key is still running after Wait, 413 if the body is too large, 422 if the key belongs to a different request,
-// and 503 if Redis cannot be reached. These responses are application/problem+json, and the handler is not called.
+// same key is still running after Wait, 413 if the body is too large, 422 if the key belongs to a different request or
+// to other credentials (see [Config.Caller]), and 503 if Redis cannot be reached. These responses are
+// application/problem+json, and the handler is not called.
 // Requests with a method that changes nothing pass through unchanged, as do requests without a key unless one is
 // Required. Outer middleware that reads the body must restore it, or requests that differ only there count as the same.
 //
@@ -170,6 +174,9 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 			m.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
 		}
 		return
+	}
+	if x.caller == "" {
+		x.sender = credentialsDigest(r, k) // now, because the handler may change the headers
 	}
 	if !x.replay(k.sought()) { // most retries need no lock
 		x.carryOut(k, next)

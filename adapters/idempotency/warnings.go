@@ -13,8 +13,8 @@ import (
 
 // Warnings of results that may be wrong. The middleware cannot know, so it responds as usual.
 const (
-	emptyCaller = "idempotency: Caller is empty for a request with credentials, so users may get each other's responses; " +
-		"run the login before the middleware, or return a constant for those who may share responses"
+	emptyCaller = "idempotency: Caller is empty for a request with credentials, so a retry is refused if they have changed; " +
+		"run the login before the middleware"
 	emptySuccess = "idempotency: an empty 200 is stored although the handler was interrupted, so retries may confirm work " +
 		"that was not done; make a handler that gives up write an error status, and not flush before"
 	hiddenError = "idempotency: an error status came too late, after a flush or a write, so the response is stored as a success; " +
@@ -31,23 +31,10 @@ func (x *exchange) warnIfCallerIsMissing() {
 	if x.caller != "" {
 		return
 	}
-	if kind := credentialsOf(x.r); kind != "" {
+	if kind := kindOfCredentials(x.r); kind != "" {
 		// Each kind has its own limit, so that the cookies of anonymous visitors do not hide a login that comes too late.
 		x.warn(topic{emptyCaller, kind}, "credentials", kind)
 	}
-}
-
-// credentialsOf names the kind of credentials that a request has, if it is a common one.
-func credentialsOf(r *http.Request) string {
-	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		return "client certificate"
-	}
-	for _, name := range []string{"Authorization", "X-Api-Key", "Cookie"} {
-		if r.Header.Get(name) != "" {
-			return name
-		}
-	}
-	return ""
 }
 
 // warnIfDoubtful warns of a handler's final answer. hidden is an error status that came too late to count, or 0.

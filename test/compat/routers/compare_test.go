@@ -175,7 +175,7 @@ func TestFirstRequestsAreAnsweredAsWithoutTheMiddleware(t *testing.T) {
 	}
 }
 
-// Whoever shares a Caller and a key, as guests may, would otherwise share the session.
+// Whoever shares a Caller and a key would otherwise share the session.
 func TestGinSessionCookieIsNotReplayed(t *testing.T) {
 	addUsers(t)
 	synctest.Test(t, func(t *testing.T) {
