@@ -11,9 +11,12 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// unknownOutcome is a message for the log.
-const unknownOutcome = "idempotency: a handler wrote nothing after its context had ended, so its outcome is unknown " +
-	"and retries get status 500; make it write a status"
+// Messages for the log.
+const (
+	unknownOutcome = "idempotency: a handler wrote nothing after its context had ended, so its outcome is unknown " +
+		"and retries get status 500; make it write a status"
+	succeededUnlocked = "idempotency: a handler has succeeded without its lock, so a retry may have run beside it"
+)
 
 // An exchange is a request with a key, and its response.
 type exchange struct {
@@ -59,7 +62,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 			release(lock)
 		}
 	}()
-	if x.replay(k.sought()) {
+	if x.replay(k) {
 		return
 	}
 	request, stop := outlastClient(x.w, x.r)
@@ -82,10 +85,13 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	lasting := context.WithoutCancel(x.r.Context())
 	silent := !recorded.wrote
 	a := recorded.answer(x.request)
-	result, cause := outcomeOf(ctx, request, lock, a, silent, recorded.overflowed)
+	result, cause := outcomeOf(ctx, request, lock, a, silent, recorded)
 	switch result {
 	case finished:
 		x.warnIfDoubtful(a, whyEnded(request) != nil, recorded.hidden)
+	case finishedUnlocked:
+		x.log.add(lasting, slog.LevelWarn, succeededUnlocked, "method", x.r.Method, "pattern", x.r.Pattern, "cause", cause)
+		x.warnIfDoubtful(a, true, recorded.hidden)
 	case cutShort:
 		x.log.add(lasting, slog.LevelWarn, notStored, "cause", cause)
 	case unlocked:
@@ -128,32 +134,37 @@ func (x *exchange) refusal(status int, title, detail string) *answer {
 type outcome int
 
 const (
-	finished        outcome = iota // its response is final
-	invitesRetry                   // its response asks the client to send the request again
-	cutShort                       // it wrote an error, for which the end of its context may be to blame
-	unlocked                       // it responded, but no longer has its lock
-	silentAfterLoss                // it has lost its lock, and wrote nothing that can be sent
-	unknown                        // it wrote nothing after the request's deadline or the server's stop
-	tooLarge                       // it flushed, and wrote more than maxFlushed
+	finished         outcome = iota // its response is final
+	finishedUnlocked                // it wrote a success, but no longer has its lock
+	invitesRetry                    // its response asks the client to send the request again
+	cutShort                        // it wrote an error, for which the end of its context may be to blame
+	unlocked                        // it no longer has its lock, and wrote no success
+	silentAfterLoss                 // it has lost its lock, and wrote nothing that can be sent
+	unknown                         // it wrote nothing after the request's deadline or the server's stop
+	tooLarge                        // it flushed, and wrote more than maxFlushed
 )
 
 // isStored reports whether retries get the same response. Otherwise they run the handler again.
-func (o outcome) isStored() bool { return o == finished || o == unknown || o == tooLarge }
+func (o outcome) isStored() bool {
+	return o == finished || o == finishedUnlocked || o == unknown || o == tooLarge
+}
 
 // outcomeOf judges a handler that has returned. ctx was its context, which ends with request and with the lock.
-func outcomeOf(ctx, request context.Context, lock *redislock.Lock, a *answer, silent, overflowed bool) (_ outcome, cause error) {
+func outcomeOf(ctx, request context.Context, lock *redislock.Lock, a *answer, silent bool, recorded *recorder) (_ outcome, cause error) {
 	interrupted, ended, notHeld := context.Cause(ctx), whyEnded(request), lock.Err()
 	switch {
 	case silent && ended != nil:
 		return unknown, ended
-	case (silent || overflowed) && errors.Is(notHeld, redislock.ErrLost): // a handler that has unlocked by itself was not stopped
+	case (silent || recorded.overflowed) && errors.Is(notHeld, redislock.ErrLost): // a handler that has unlocked by itself was not stopped
 		return silentAfterLoss, notHeld
-	case overflowed:
+	case recorded.overflowed:
 		return tooLarge, nil
 	case !a.final():
 		return invitesRetry, nil
-	case notHeld != nil:
+	case notHeld != nil && (silent || a.Status >= http.StatusBadRequest || recorded.hidden != 0):
 		return unlocked, notHeld
+	case notHeld != nil:
+		return finishedUnlocked, notHeld
 	case interrupted != nil && a.Status >= http.StatusBadRequest:
 		return cutShort, interrupted
 	}
@@ -170,9 +181,9 @@ func (x *exchange) isRequestOf(a *answer) bool {
 	return a.Request == x.request || (x.form != "" && a.Form == x.form)
 }
 
-// replay responds if an outcome is stored under one of the spellings, or if Redis cannot say whether one is.
-func (x *exchange) replay(spellings []string) (answered bool) {
-	a, err := x.find(x.r.Context(), x.caller, spellings)
+// replay responds if an outcome is stored for the key, or if Redis cannot say whether one is.
+func (x *exchange) replay(k key) (answered bool) {
+	a, err := x.find(x.r.Context(), x.caller, k.sought())
 	switch {
 	case err != nil:
 		x.unavailable(err)

@@ -80,11 +80,10 @@ type middleware struct {
 // 425, 429, or 500 and above, or it is an error with Retry-After.
 //
 // A running request is completed even if its client disconnects, because that is when clients resend it. The handler's
-// context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. After the first two,
-// a status below 400 is stored, and any other lets a retry run the handler again. If the handler then writes nothing,
-// its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run again. After
-// the loss of the lock alone, nothing is stored, and a retry runs the handler again. If it has written nothing, the
-// request gets a 503.
+// context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. A status below 400 is
+// then still stored, and any other lets a retry run the handler again. If the handler writes nothing after one of the
+// first two, its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run
+// again. If it writes nothing after the loss of the lock alone, the request gets a 503, and a retry runs the handler again.
 //
 // Put [http.TimeoutHandler] outside the middleware. Inside, its 503 frees the key while the handler still runs, so a
 // retry can repeat the work.
@@ -168,17 +167,19 @@ func (m *middleware) serve(w http.ResponseWriter, r *http.Request, next http.Han
 	x.form = formDigest(r, body)
 	x.withRequest(r.Context(), func(r *http.Request) { x.caller = m.Caller(r) })
 	x.warnIfCallerIsMissing()
-	k, err := parseKey(lines)
-	if err != nil {
-		if !x.replay(lines[:1]) { // an earlier release may have stored an answer under it
-			m.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", err.Error())
-		}
-		return
+	k, malformed := parseKey(lines)
+	if malformed != nil { // an earlier release may have stored an answer under it
+		k = key{sent: lines[0], plain: lines[0], quoted: lines[0]}
 	}
 	if x.caller == "" {
 		x.sender = credentialsDigest(r, k) // now, because the handler may change the headers
 	}
-	if !x.replay(k.sought()) { // most retries need no lock
-		x.carryOut(k, next)
+	if x.replay(k) { // most retries end here
+		return
 	}
+	if malformed != nil {
+		m.refuse(w, http.StatusBadRequest, "The Idempotency-Key is malformed", malformed.Error())
+		return
+	}
+	x.carryOut(k, next)
 }

@@ -169,7 +169,6 @@ func TestHandlerIsCancelledWhenItsLockIsLost(t *testing.T) {
 		}
 		h := instance(t, s, locks)
 		requireOrder(t, send(h, "key", "tea"), 1, "tea")
-		requireOrder(t, send(h, "key", "tea"), 2, "tea") // the first answer was not kept
 	})
 }
 

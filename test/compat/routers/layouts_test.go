@@ -297,6 +297,41 @@ func TestRetryAfterACrashIsNotCutShort(t *testing.T) {
 	}
 }
 
+// A router must not turn a handler that gives up into a success, which would be stored.
+func TestOnlyASuccessIsReplayedAfterALostLock(t *testing.T) {
+	addUsers(t)
+	adaptertest.DefaultTranscript(t)
+	for router, layout := range routers {
+		for name, c := range map[string]struct {
+			then    handler
+			replies []string
+		}{
+			"a success": {receipt, []string{"201:receipt of ann", "201 replayed:receipt of ann"}},
+			"silence":   {func(http.ResponseWriter, *http.Request) int { return 0 }, []string{"503:interrupted", "201:receipt of ann"}},
+			"an error":  {func(http.ResponseWriter, *http.Request) int { return http.StatusConflict }, []string{"409:failed", "201:receipt of ann"}},
+		} {
+			t.Run(router+"/"+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					locks := redislocktest.New(t)
+					var runs atomic.Int32
+					client := serve(t, layout(t, locks, func(w http.ResponseWriter, r *http.Request) int {
+						if runs.Add(1) > 1 {
+							return receipt(w, r)
+						}
+						locks.Lose(redislock.FromContext(r.Context()).Key())
+						<-r.Context().Done()
+						return c.then(w, r)
+					}))
+					for _, want := range c.replies {
+						r := request{gzip: true}
+						requireReply(t, want, r, r.send(t, client))
+					}
+				})
+			})
+		}
+	}
+}
+
 func requireReply(t *testing.T, want string, r request, got reply) {
 	t.Helper()
 	wantHead, wantBody, _ := strings.Cut(want, ":")
