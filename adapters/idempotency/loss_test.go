@@ -113,3 +113,29 @@ func TestHandlerThatUnlocksByItselfIsStoredIfItWritesASuccess(t *testing.T) {
 		require.Equal(t, wantRuns, runs, status)
 	}
 }
+
+// Another request may have the key by now, so the client is asked to come again.
+func TestHandlerDoesNotBeginWithALostLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, answers, log := redislocktest.New(t), redislocktest.New(t), new(adaptertest.Transcript)
+		s := &shop{status: http.StatusCreated}
+		h := behind(t, idempotency.Config{Locks: locks.LockManager, Redis: answers.Client(), Caller: nobody, Logger: log.Logger()}, s)
+		key := "idempotency:lock:" + releasedName("key")
+		held, refused := locks.Hold(key, time.Hour), make(chan *httptest.ResponseRecorder, 1)
+		go func() { refused <- send(h, "key", "tea") }()
+		synctest.Wait() // it waits for the lock
+
+		answers.Slow(time.Hour)
+		require.NoError(t, held.Unlock())
+		synctest.Wait() // it has the lock, and looks for a response
+		locks.Lose(key)
+		time.Sleep(2500 * time.Millisecond)
+		answers.Slow(0)
+
+		answer := <-refused
+		requireProblem(t, answer, http.StatusServiceUnavailable, "")
+		require.Equal(t, "1", answer.Header().Get("Retry-After"))
+		require.Contains(t, log.String(), "lock lost")
+		requireOrder(t, send(h, "key", "tea"), 1, "tea")
+	})
+}
