@@ -52,7 +52,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 		x.refuse(x.w, http.StatusConflict, "A request with this Idempotency-Key is under way", "")
 		return
 	}
-	if err != nil {
+	if err != nil { // also if the lock was lost before Acquire returned; the 503 invites a retry
 		x.unavailable(err)
 		return
 	}
