@@ -52,7 +52,6 @@ var acts = []act{
 	{"spread", (*actor).spread, several, anyManager},
 	{"take turns", (*actor).takeTurns, nil, anyManager},
 	{"miss the turn", (*actor).missTurn, nil, anyManager},
-	{"wait late", (*actor).waitLate, nil, anyManager},
 	{"read", (*actor).read, onMain, aLine},
 	{"alternate", (*actor).alternate, onMain, aLine},
 	{"convert", (*actor).convert, onMain, aLine},

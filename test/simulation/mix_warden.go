@@ -95,7 +95,10 @@ func (w *warden) wasRemoved(key, value string, how removal, expires int64) {
 	at := m.now()
 	if how == expired {
 		at = w.server.when(expires)
-		m.lapses = append(m.lapses, lapse{key, value, m.setAt[key], at})
+		// A replica or a snapshot may bring back a key that has expired already, and has had other values since.
+		if !slices.ContainsFunc(m.lapses, func(l lapse) bool { return l.key == key && l.value == value && l.at == at }) {
+			m.lapses = append(m.lapses, lapse{key, value, m.setAt[key], at})
+		}
 	}
 	m.vacancies = append(m.vacancies, &vacancy{key, at, never})
 }
