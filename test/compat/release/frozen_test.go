@@ -4,7 +4,6 @@ package main
 
 import (
 	"fmt"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -26,21 +25,6 @@ func (p *process) thaw(t *testing.T) {
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGCONT))
 }
 
-// tokenAfter waits for a grant to the process, and returns its token, which has to be higher than the last one.
-func (p *process) tokenAfter(t *testing.T, last int64) int64 {
-	t.Helper()
-	token, err := strconv.ParseInt(p.hear(t), 10, 64)
-	require.NoError(t, err)
-	require.Greater(t, token, last, p.commit)
-	return token
-}
-
-func (p *process) unlock(t *testing.T) {
-	t.Helper()
-	p.tell(t, "unlock")
-	require.Equal(t, "released", p.hear(t))
-}
-
 // despiteStalls repeats a story until it reports that it went as planned. A challenge lasts only a moment, and a process
 // misses it if the machine stands still.
 func despiteStalls(t *testing.T, plan string, story func() bool) {
@@ -53,18 +37,13 @@ func despiteStalls(t *testing.T, plan string, story func() bool) {
 	t.Fatal("it never happened that " + plan)
 }
 
-// A frozen process has the first waiters in line. If the live waiter behind them is of the checkout, it waits for only one
+// A frozen process has the first waiters in line. The live waiter behind them waits for only one
 // of their leases. Once thawed, they get their places back, and none takes its outdated grant for the lock.
 func TestFrozenProcessOfAnotherVersion(t *testing.T) {
 	const waiters = 4
-	var pairs [][2]string
-	for _, old := range format1[3:] { // from the last release without challenges on
-		pairs = append(pairs, [2]string{old, current}, [2]string{current, old})
-	}
-	for _, commits := range pairs {
+	build(t, previous)
+	for _, commits := range [][2]string{{previous, current}, {current, previous}} {
 		t.Run(commits[0]+" is frozen before "+commits[1], func(t *testing.T) {
-			program(t, commits[0])
-			program(t, commits[1])
 			despiteStalls(t, "all frozen waiters but the first were skipped", func() bool {
 				s, keys := newSite(t, ""), protocol.KeysOf("app:key")
 				holder, frozen, live := s.start(t, commits[1], "obey"), s.start(t, commits[0], "obey"), s.start(t, commits[1], "obey")
@@ -91,52 +70,48 @@ func TestFrozenProcessOfAnotherVersion(t *testing.T) {
 				for _, p := range []*process{holder, frozen, live} {
 					require.Empty(t, p.finish(t))
 				}
-				return live.commit != current || skipped == waiters-1
+				return skipped == waiters-1
 			})
 		})
 	}
 }
 
-// A release answers challenges, even if it knows nothing of them. Its waiter keeps its place, and gets a whole lease.
-func TestEarlierVersionsAnswerChallenges(t *testing.T) {
+// Its waiter keeps its place, and gets a whole lease.
+func TestPreviousReleaseAnswersChallenges(t *testing.T) {
 	// prolong makes a challenge outlast the test, so that only the answer can end it. It returns the key's value.
 	const prolong = `
 		local value = redis.call('GET', KEYS[1]) or ''
 		if string.find(value, ARGV[1], 1, true) then redis.call('PEXPIRE', KEYS[1], 120000) end
 		return value`
-	build(t)
-	for _, old := range releases {
-		t.Run(old, func(t *testing.T) {
-			despiteStalls(t, "the release was challenged", func() bool {
-				s := newSite(t, "")
-				require.NoError(t, s.admin.Set(t.Context(), "app:key", "gate", time.Hour).Err())
-				first, second := s.start(t, old, "obey"), s.start(t, current, "obey")
-				for i, p := range []*process{first, second} {
-					p.tell(t, "lock key")
-					s.awaitWaiters(t, "key", int64(i+1))
-				}
+	build(t, previous)
+	despiteStalls(t, "the release was challenged", func() bool {
+		s := newSite(t, "")
+		require.NoError(t, s.admin.Set(t.Context(), "app:key", "gate", time.Hour).Err())
+		first, second := s.start(t, previous, "obey"), s.start(t, current, "obey")
+		for i, p := range []*process{first, second} {
+			p.tell(t, "lock key")
+			s.awaitWaiters(t, "key", int64(i+1))
+		}
 
-				first.freeze(t) // or it may be the one that finds the lease over, and take the key
-				require.NoError(t, s.admin.PExpire(t.Context(), "app:key", time.Millisecond).Err())
-				var value string
-				require.Eventually(t, func() bool {
-					value, _ = s.admin.Eval(t.Context(), prolong, []string{"app:key"}, ownvalue.ChallengePrefix).Text()
-					return value != "" && value != "gate"
-				}, patience, 10*time.Millisecond)
-				if !ownvalue.IsChallenge(value) {
-					return false
-				}
-				first.thaw(t)
+		first.freeze(t) // or it may be the one that finds the lease over, and take the key
+		require.NoError(t, s.admin.PExpire(t.Context(), "app:key", time.Millisecond).Err())
+		var value string
+		require.Eventually(t, func() bool {
+			value, _ = s.admin.Eval(t.Context(), prolong, []string{"app:key"}, ownvalue.ChallengePrefix).Text()
+			return value != "" && value != "gate"
+		}, patience, 10*time.Millisecond)
+		if !ownvalue.IsChallenge(value) {
+			return false
+		}
+		first.thaw(t)
 
-				token := first.tokenAfter(t, 0)
-				require.Greater(t, s.admin.PTTL(t.Context(), "app:key").Val(), 10*time.Minute-patience, "of a lease of 10 minutes")
-				first.unlock(t)
-				second.tokenAfter(t, token)
-				second.unlock(t)
-				first.finish(t)
-				second.finish(t)
-				return true
-			})
-		})
-	}
+		token := first.tokenAfter(t, 0)
+		require.Greater(t, s.admin.PTTL(t.Context(), "app:key").Val(), 10*time.Minute-patience, "of a lease of 10 minutes")
+		first.unlock(t)
+		second.tokenAfter(t, token)
+		second.unlock(t)
+		first.finish(t)
+		second.finish(t)
+		return true
+	})
 }

@@ -11,9 +11,7 @@ import (
 
 // A request reaches one process, and its retry the other: while the handler runs, and again afterwards.
 func TestPreviousReleaseAndCheckoutRepeatNoRequest(t *testing.T) {
-	const previous = "4050c60f"
-	program(t, previous)
-	program(t, current)
+	build(t, previous)
 	for _, commits := range [][2]string{{previous, current}, {current, previous}} {
 		for _, prefix := range []string{"", "app:"} {
 			for _, caller := range []string{"", "ann"} {

@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,9 +32,9 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// build builds all programs before a test starts anything that has a time limit.
-func build(t *testing.T) {
-	for _, commit := range append(releases, current) {
+// build builds the programs of the checkout and of some releases, before a test starts anything that has a time limit.
+func build(t *testing.T, commits ...string) {
+	for _, commit := range slices.Concat(commits, []string{current}) {
 		program(t, commit)
 	}
 }
@@ -107,12 +109,34 @@ func (p *process) hear(t *testing.T) string {
 	return line[:len(line)-1]
 }
 
+// tokenAfter waits for a grant to the process, and returns its token, which has to be higher than the last one.
+func (p *process) tokenAfter(t *testing.T, last int64) int64 {
+	t.Helper()
+	token, err := strconv.ParseInt(p.hear(t), 10, 64)
+	require.NoError(t, err)
+	require.Greater(t, token, last, p.commit)
+	return token
+}
+
+func (p *process) unlock(t *testing.T) {
+	t.Helper()
+	p.tell(t, "unlock")
+	require.Equal(t, "released", p.hear(t))
+}
+
+// rest returns the output of the process until its end.
+func (p *process) rest(t *testing.T) string {
+	t.Helper()
+	rest, err := io.ReadAll(p.out)
+	require.NoError(t, err)
+	return string(rest)
+}
+
 // finish ends the input of the process, and returns the rest of its output.
 func (p *process) finish(t *testing.T) string {
 	t.Helper()
 	_ = p.in.Close() // it may be closed already
-	rest, err := io.ReadAll(p.out)
-	require.NoError(t, err)
+	rest := p.rest(t)
 	require.NoError(t, p.cmd.Wait(), p.commit)
-	return string(rest)
+	return rest
 }

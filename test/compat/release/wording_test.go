@@ -15,7 +15,7 @@ var retired []string
 
 // Alerts and programs match the documented log records and the texts of the exported errors.
 func TestWordingOfTheLastReleaseIsKept(t *testing.T) {
-	r, last := checkout(t), releases[len(releases)-1]
+	r, last := checkout(t), previous
 	code := []string{"--", "*.go", ":!*_test.go", ":!test", ":!bench", ":!examples"}
 	// search returns the lines of the code that match, in a commit or else in the checkout.
 	search := func(pattern string, commit ...string) string {
