@@ -99,6 +99,9 @@ func (l *Lock) changer() Changer {
 
 // beginConversion requests another mode from the backend, which must be a Changer.
 func (l *Lease) beginConversion(to *mode.Sharing, secret ownvalue.Secret) *Conversion {
+	if l.IsForLeader() { // Break knows a leader by its value
+		secret.Mark = ownvalue.Leads
+	}
 	c := &Conversion{Lease: l, To: to, Value: secret.Value(l.table.ID, l.Seq), answer: make(chan error, 1)}
 	if l.wantsRenewal() {
 		c.Renews = l.renewalTTL(time.Now())

@@ -98,19 +98,17 @@ func (nt *Notifier) BreakLock(ctx context.Context, key string, b BreakRequest, a
 
 // breakCall returns the call of break.lua that replaces an owner value by hold.Value. For grace, see BreakRequest.
 func breakCall(value string, grace time.Duration, hold *BrokenHold, at BreakTarget, notice protocol.Broken) *calls.Call {
-	key, graceArg, kind := hold.Key, any(""), any("")
-	if grace >= 0 {
-		graceArg = grace.Milliseconds()
-	} else if ownvalue.Leads.IsOn(value) { // the script knows a leader of an earlier release by its record
-		graceArg = leaderGrace.Milliseconds()
+	key, kind := hold.Key, any("")
+	if grace < 0 && ownvalue.Leads.IsOn(value) {
+		grace = leaderGrace
 	}
 	if hold.Share != nil {
 		kind = hold.Share.Kind
 	}
 	// In a cluster the script removes no key, so it may run while its slot migrates.
 	keys := append(protocol.NewKeyArgs(key, key, at.Fence, at.SecondFence).All()[1:], protocol.DescriptionOf(key, ""), protocol.AboutOf(key), protocol.BrokenOf(key))
-	args := []any{value, hold.Value, graceArg, leaderGrace.Milliseconds(), at.Grants, kind, ownvalue.ID(value),
-		protocol.BrokenMargin.Milliseconds(), protocol.ChannelOf(value), notice.String()}
+	args := []any{value, hold.Value, max(grace, 0).Milliseconds(), protocol.BrokenMargin.Milliseconds(), at.Grants, kind,
+		ownvalue.ID(value), protocol.ChannelOf(value), notice.String()}
 	if notice.Released { // a caller may have chosen any owner value, even one that looks generated
 		args = append(args, protocol.ChosenChannel, protocol.Released{Key: key}.String())
 	}

@@ -14,7 +14,7 @@ import (
 func (nt *Notifier) onReleased(r protocol.Released) {
 	nt.notices.lastReleaseAt = time.Now()
 	for l := range nt.HeldOn(r.Key) {
-		nt.CheckOwnership(l, nil) // earlier versions send this notice for generated values too
+		nt.CheckOwnership(l, nil)
 	}
 }
 

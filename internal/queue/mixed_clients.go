@@ -12,11 +12,10 @@ import (
 )
 
 // go-redis has two kinds of client for Sentinel: a plain one, and a cluster client. With the cluster client, a manager
-// uses the key names of a cluster, and must keep doing so for compatibility with earlier releases. So that tokens
+// uses the key names of a cluster, and must keep doing so for compatibility with the previous release. So that tokens
 // increase across both kinds, such a manager draws from the slot's fence and from the fence of plain clients at once.
 //
-// The two kinds still do not receive each other's grants, and an earlier release draws from one fence only. So a
-// manager periodically checks for the other kind, and logs it.
+// The two kinds still do not receive each other's grants. So a manager periodically checks for the other kind, and logs it.
 
 // A clientKindCheck is the state of the periodic check for managers with the other kind of Sentinel client. It is guarded
 // by the manager's mutex.

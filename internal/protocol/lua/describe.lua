@@ -7,7 +7,7 @@
 -- Reply 1: written; 2: written, but hashes are forbidden; 0: the caller is not a holder
 --
 -- The description is a string, "id since rest", so that it needs no more permissions than a lock does. The record is
--- where ring.lua and earlier releases look for the note of an exclusive holder. It expires with the lease.
+-- where ring.lua looks for the note of an exclusive holder. It expires with the lease.
 --
 -- Invariant: only a holder writes either, atomically with the check of its owner value.
 

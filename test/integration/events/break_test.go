@@ -254,6 +254,20 @@ func TestBrokenLeaderGetsAGracePeriod(t *testing.T) {
 	})
 }
 
+func TestLeaderKeepsItsGracePeriodThroughAChangeOfMode(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		terms, _ := harness.Lead(t.Context(), b.Manager, time.Minute)
+		term, operator := <-terms, b.Another(t).Manager
+		defer close(term.Result)
+		l := redislock.FromContext(term.Ctx)
+		require.NoError(t, l.Downgrade(ctx))
+		require.NoError(t, l.TryUpgrade(ctx))
+		breakHolder(t, operator)
+		_, err := operator.Acquire(ctx, "key", time.Minute, redislock.WithWaitTimeout(4*time.Second))
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	})
+}
+
 // A leader has its grace period without its record, as just after the election, and also if it follows callers of
 // its own manager.
 func TestLeaderGetsAGracePeriodFromItsFirstMoment(t *testing.T) {
@@ -375,7 +389,7 @@ func TestBreakThatLosesItsReplySucceeds(t *testing.T) {
 			<-l.Done()
 			_ = l.Unlock()
 		}()
-		script := "HEXISTS" // the text follows a digest that Redis does not know
+		script := "local function leaseOf" // the text follows a digest that Redis does not know
 		b.Loses.Store(&script)
 		b.Delay.Store(int64(time.Millisecond))
 		require.NoError(t, b.Manager.Break(ctx, "key", harness.ManagerID(l)))

@@ -1,8 +1,6 @@
 package queue
 
 import (
-	"context"
-	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,90 +13,60 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// A manager of format 0 has a longer id, and its members have no kind, whatever their values look like.
-func TestWaiterOfFormat0IsServedInItsTurn(t *testing.T) {
-	harness.SkipIfShort(t)
-	const old = "0123456789abcdefghijkl"
-	for _, value := range []string{"plain", "1x1:value", "1s1:value", "a:b:c"} {
-		for _, holds := range []func(*redislock.LockManager, context.Context, string, time.Duration, ...redislock.LockOption) *redislock.Lock{
-			(*redislock.LockManager).Lock, (*redislock.LockManager).RLock,
-		} {
-			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-				grants := b.Client.Subscribe(ctx, protocol.GrantChannel+old)
-				defer grants.Close()
-				_, err := grants.Receive(ctx)
-				require.NoError(t, err)
-				messages := grants.Channel()
-				first := holds(b.Manager, ctx, "key", time.Minute)
-				require.NoError(t, first.Wait().Err)
-				_, err = b.Server.ZAdd(protocol.KeysOf("key").Queue, 1, old+":10000:7:"+value)
-				require.NoError(t, err)
-				behind := holds(b.Manager, ctx, "key", 10*time.Second)
-				time.Sleep(time.Second)
-				info, err := b.Manager.Inspect(ctx, "key")
-				require.NoError(t, err)
-				require.Len(t, info.Queue, 2)
-
-				require.NoError(t, first.Unlock())
-				require.Equal(t, value, b.Client.Get(ctx, "key").Val())
-				message := harness.Receive(t, messages)
-				require.True(t, strings.HasSuffix(message.Payload, " 7 3 key"+value), message.Payload)
-				require.False(t, harness.IsClosed(behind.Settled()))
-				harness.Serve(t, behind) // when that lease ends
+// A process of the first release has left a member of format 0 at the head of the queue. It has no kind, so it is no
+// member at all, or one of an unknown kind whose manager is gone.
+func TestMemberOfFormat0BlocksNobody(t *testing.T) {
+	type start = func(*redislock.LockManager) *redislock.Lock
+	held := func(l *redislock.Lock, err error) *redislock.Lock { return l } // a nil lock fails in Wait
+	writer := func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Minute) }
+	reader := func(m *redislock.LockManager) *redislock.Lock { return m.RLock(ctx, "key", time.Minute) }
+	permit := func(m *redislock.LockManager) *redislock.Lock {
+		return held(m.Semaphore("key", 2).Acquire(ctx, 1, time.Minute))
+	}
+	for name, c := range map[string]struct {
+		start  start
+		shares bool
+	}{
+		"Lock": {writer, false}, "RLock": {reader, true}, "permit": {permit, true},
+		"LockAll":  {func(m *redislock.LockManager) *redislock.Lock { return m.LockAll(ctx, []string{"key"}, time.Minute) }, false},
+		"TryLock":  {func(m *redislock.LockManager) *redislock.Lock { return held(m.TryLock(ctx, "key", time.Minute)) }, false},
+		"TryRLock": {func(m *redislock.LockManager) *redislock.Lock { return held(m.TryRLock(ctx, "key", time.Minute)) }, true},
+		"TryAcquire": {func(m *redislock.LockManager) *redislock.Lock {
+			return held(m.Semaphore("key", 2).TryAcquire(ctx, 1, time.Minute))
+		}, true},
+	} {
+		for _, value := range []string{"plain", "job:7"} {
+			t.Run(name+"/"+value, func(t *testing.T) {
+				harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+					other := b.Another(t).Manager
+					leave := func() {
+						_, err := b.Server.ZAdd(protocol.KeysOf("key").Queue, 1, "0123456789abcdefghijkl:10000:7:"+value)
+						require.NoError(t, err)
+					}
+					served := func(start func() *redislock.Lock) (l *redislock.Lock) {
+						harness.RequireTakesAtMost(t, 100*time.Millisecond, func() {
+							l = start()
+							require.NoError(t, l.Wait().Err)
+						})
+						return l
+					}
+					leave()
+					holders := []*redislock.Lock{served(func() *redislock.Lock { return c.start(b.Manager) })}
+					if leave(); c.shares {
+						holders = append(holders, served(func() *redislock.Lock { return c.start(other) }))
+					}
+					leave()
+					behind := writer(other)
+					time.Sleep(time.Second)
+					harness.RequireWaiting(t, behind)
+					for _, l := range holders {
+						require.NoError(t, l.Unlock())
+					}
+					require.NoError(t, served(func() *redislock.Lock { return behind }).Unlock())
+				})
 			})
 		}
 	}
-}
-
-// grantAsFormat0 imitates a release of format 0, which takes all that follows a member's number for its owner value.
-func grantAsFormat0(t *testing.T, b *harness.Bubble, key string, tell bool) {
-	member := strings.SplitN(b.Client.ZPopMin(ctx, protocol.KeysOf(key).Queue).Val()[0].Member.(string), ":", 4)
-	require.NoError(t, b.Client.Set(ctx, key, member[3], time.Hour).Err())
-	if now := time.Now(); tell {
-		message := fmt.Sprint(now.UnixMicro(), now.Unix(), now.Nanosecond()/1000, " ", member[2], " ", len(key), " ", key, member[3])
-		require.NoError(t, b.Client.Publish(ctx, protocol.GrantChannel+member[0], message).Err())
-	}
-}
-
-func TestGrantInFormat0IsAccepted(t *testing.T) {
-	for name, wait := range map[string]func(*redislock.LockManager) *redislock.Lock{
-		"writer": func(m *redislock.LockManager) *redislock.Lock { return m.Lock(ctx, "key", time.Hour) },
-		"reader": func(m *redislock.LockManager) *redislock.Lock { return m.RLock(ctx, "key", time.Hour) },
-		"chosen": func(m *redislock.LockManager) *redislock.Lock {
-			return m.Lock(ctx, "key", time.Hour, redislock.WithValue("mine"))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-				require.NoError(t, b.Client.Set(ctx, "key", "old", time.Hour).Err())
-				l := wait(b.Manager)
-				time.Sleep(time.Second)
-				behind := b.Another(t).Manager.Lock(ctx, "key", time.Hour)
-				time.Sleep(time.Second)
-
-				grantAsFormat0(t, b, "key", true)
-				synctest.Wait()
-				require.True(t, harness.IsClosed(l.Settled()))
-				require.False(t, harness.IsClosed(behind.Settled()))
-				require.NoError(t, l.Extend(ctx, time.Hour))
-				require.NoError(t, l.Unlock())
-				synctest.Wait()
-				require.True(t, harness.IsClosed(behind.Settled()))
-				harness.Serve(t, behind)
-			})
-		})
-	}
-}
-
-func TestMissedGrantInFormat0IsReleased(t *testing.T) {
-	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		require.NoError(t, b.Client.Set(ctx, "key", "old", time.Hour).Err())
-		l := b.Manager.Lock(ctx, "key", time.Hour)
-		time.Sleep(time.Second)
-		grantAsFormat0(t, b, "key", false)
-		require.NoError(t, l.Unlock())
-		require.False(t, b.Server.Exists("key"))
-	})
 }
 
 // During a roll-out, a waiter of a newer version stands between two readers. Its kind is unknown here, however much it

@@ -87,7 +87,7 @@ func TestEachDocumentedPermissionIsNeeded(t *testing.T) {
 // or is for a feature of which the page says that it needs more.
 func TestNoScriptNeedsAnUndocumentedPermission(t *testing.T) {
 	further := map[string][]string{
-		"break.lua": {"+hget", "+hexists"}, "describe.lua": {"+hget", "+hset"}, "erase.lua": {"+hget"}, "inspect.lua": {"+hgetall", "+zrangebyscore"},
+		"break.lua": {"+hget"}, "describe.lua": {"+hget", "+hset"}, "erase.lua": {"+hget"}, "inspect.lua": {"+hgetall", "+zrangebyscore"},
 		"leader.lua": {"+hmget"}, "proclaim.lua": {"+hget", "+hset", "+hexists"}, "ring.lua": {"+hgetall"}, "vote.lua": {"+info"}, "history.lua": {"+info"},
 		"limit.lua": {"+persist"}, "sharing.lua": {"+zrangebyscore", "+info"},
 		"grant.lua": {"+info"}, // only for a holder with the restart guard
