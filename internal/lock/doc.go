@@ -14,7 +14,7 @@
 //
 // Calls go down this list. Only the fields of Lease and Table, and the end of a context, refer back up.
 //
-//   - The public calls: admission.go, unlock.go, extend.go, convert.go, several.go, close.go and others; and timers.go.
+//   - The public calls: admission.go, wait.go, unlock.go, extend.go, several.go, close.go and others; and timers.go.
 //   - transitions.go, which the public calls and the backend use.
 //   - The effects of a transition: answer.go, report.go, holds.go, renew.go.
 //   - The data: lease.go, group.go, line.go, table.go, options.go.
