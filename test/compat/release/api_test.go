@@ -22,7 +22,15 @@ import (
 	"golang.org/x/exp/apidiff"
 )
 
-// A program that compiles with a released commit compiles with the checkout.
+// wantedBreaks has, by package, the incompatible changes for which the changelog has an upgrade step.
+var wantedBreaks = map[string][]string{
+	rootPath + "/adapters/goose": {
+		fmt.Sprintf("New: changed from %[1]s github.com/pressly/goose/v3/lock.Locker to %[1]s *Lock",
+			"func(*"+rootPath+".LockManager, string, ..."+rootPath+".LockOption)"),
+	},
+}
+
+// A program that compiles with a released commit compiles with the checkout, but for wantedBreaks.
 func TestAPIIsCompatible(t *testing.T) {
 	for _, commit := range format1 {
 		t.Run(commit, func(t *testing.T) { compareAPI(t, commit) })
@@ -40,7 +48,8 @@ func compareAPI(t *testing.T, commit string) {
 		packages := publicPackages(t, filepath.Join(old, string(f)))
 		before, now := load(t, filepath.Join(old, string(f)), packages), load(t, r.file(f, ""), packages)
 		for i, name := range packages {
-			assert.Empty(t, breaks(before[i], now[i]), name)
+			wanted := func(change string) bool { return slices.Contains(wantedBreaks[name], change) }
+			assert.Empty(t, slices.DeleteFunc(breaks(before[i], now[i]), wanted), name)
 			compared++
 		}
 	}
