@@ -479,8 +479,11 @@ func (x *examination) events(ctx context.Context, name string, node *redis.Clien
 		}
 	}
 	if missing != "" {
-		x.add(name, "keyspace events", warning, "%s is %q and lacks %q: %s. "+
-			"The library switches them on when a caller waits, if it may use CONFIG SET; or set them yourself", flag, have, missing, late)
+		remedy := "The library switches them on when a caller waits, if it may use CONFIG SET; or set them yourself"
+		if have != "" {
+			remedy = "By default the library leaves these flags alone, as another application may listen. Add the others if it can bear more events"
+		}
+		x.add(name, "keyspace events", warning, "%s is %q and lacks %q: %s. %s", flag, have, missing, late, remedy)
 		return
 	}
 	x.add(name, "keyspace events", good, "%s is %q", flag, have)

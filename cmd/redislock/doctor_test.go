@@ -308,7 +308,7 @@ func TestDoctorWarnsOfWhatPollingLosesWithARenamedCommand(t *testing.T) {
 
 func TestDoctorSaysHowLateWaitersAreWithoutEvents(t *testing.T) {
 	s, _, _ := serve(t)
-	says(t, findings(t, s, 0)["keyspace events"], warning, "or a deleted lock up to a second late")
+	says(t, findings(t, s, 0)["keyspace events"], warning, "or a deleted lock up to a second late", "The library switches them on")
 	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], warning, "only at its next try")
 }
 

@@ -51,7 +51,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	durationVar(flags, &j.grace, "grace", "", 0, "the time from SIGTERM to SIGKILL, and for what a successful command leaves behind to end by itself; at most a third of the TTL (default 500ms, or that third if it is less; 10s for what is left behind, except daemons)")
 	flags.BoolVar(&j.singleChild, "single-child", false, "forward signals only to the command, not to its process group; a lost lock still ends all its processes")
 	flags.StringVarP(&j.script, "command", "c", "", "run this text with sh -c, in place of COMMAND")
-	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting; passive: use them if they are on, and change no configuration; off")
+	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting, if it has none; passive: use them if they are on, and change no configuration; off")
 	durationVar(flags, &j.maxTTL, "restart-guard", "", 0, "the longest TTL of any program: after a restart, flush or failover of Redis, wait this long before taking a lock (default: no guard)")
 	j.poll.flag(flags, "wait without a queue, and try this often: beside programs that poll, or on a server without SUBSCRIBE (default: wait in the queue)")
 }

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/redislock/redislock"
 	"github.com/stretchr/testify/require"
 )
 
@@ -94,4 +96,31 @@ func TestACommandIsNotTakenFromARelativeOrMissingPATH(t *testing.T) {
 	for setup, code := range map[string]int{`export PATH="$0"`: 0, "export PATH=.": codeCannotRun, "unset PATH": codeNotFound} {
 		s.script(t, `cd "$0"; `+setup+`; exec $REDISLOCK run key -- sh -c :`, dir).output(code)
 	}
+}
+
+// The lock is lost before its caller is told, and by then another has the key.
+func TestALockThatWasLostAtOnceIsNoConflict(t *testing.T) {
+	s, _, client := serve(t)
+	m, err := redislock.NewLockManager(client)
+	require.NoError(t, err)
+	defer m.Close()
+	lock := m.Lock(t.Context(), "key", time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock))
+	<-lock.Settled()
+	s.output(t, 0, "break", "--yes", "key")
+	eventually(t, func() bool { return lock.Err() != nil }, "the manager learns of the loss")
+	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
+	err = lock.Wait().Err
+	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+
+	withE0 := &claim{conflict: 0}
+	require.Equal(t, &exit{code: codeLost, err: err}, failure(withE0.notAcquired(t.Context(), m, "key", replication{}, err)))
+}
+
+func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {
+	const setting = "notify-keyspace-events"
+	s, _, client := serve(t, "--"+setting, "Ex")
+	says(t, findings(t, s, 0)["keyspace events"], warning, `lacks "Kge"`, "leaves these flags alone")
+	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
+	s.output(t, codeNotAcquired, "run", "--wait", "3s", "key", "--", "true")
+	require.Equal(t, "xE", client.ConfigGet(t.Context(), setting).Val()[setting])
 }

@@ -200,7 +200,7 @@ func failure(err error) error {
 	switch {
 	case errors.Is(err, redislock.ErrInvalidArgument), errors.Is(err, redislock.ErrLimit):
 		return &exit{code: codeUsage, err: err}
-	case errors.Is(err, redislock.ErrLost):
+	case errors.Is(err, redislock.ErrLost): // first, because a lock that is lost at once matches ErrNotAcquired too
 		return &exit{code: codeLost, err: err}
 	case errors.Is(err, redislock.ErrNotAcquired), errors.Is(err, redislock.ErrNotHeld):
 		return &exit{code: codeNotAcquired, err: err}

@@ -195,10 +195,11 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 }
 
 // notAcquired tells a key that is taken from a wait that ended before Redis replied, or in which nobody won the vote of
-// a quorum, and from a lack of replicas. Only the first is a conflict, which -E 0 and --quiet may hide.
+// a quorum, from a lack of replicas, and from a lock that was lost before the command could start. Only the first is a
+// conflict, which -E 0 and --quiet may hide.
 func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, replicas replication, err error) error {
 	held, taken := as[*redislock.HeldError](err)
-	if _, paused := scheduled.Pause(err); paused || !errors.Is(err, redislock.ErrNotAcquired) {
+	if _, paused := scheduled.Pause(err); paused || !errors.Is(err, redislock.ErrNotAcquired) || errors.Is(err, redislock.ErrLost) {
 		return err
 	}
 	if err := replicas.unconfirmed(err); err != nil {
