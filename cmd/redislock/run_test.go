@@ -146,6 +146,7 @@ func TestTheCommandDoesNotBeginWithoutAGuard(t *testing.T) {
 		require.NoError(t, err)
 		var out bytes.Buffer
 		cmd := &exec.Cmd{Path: program, Args: []string{gateName, "/bin/sh", "sh", "-c", "echo ran"}, Stdout: &out, ExtraFiles: []*os.File{far}}
+		cmd.Env = append(os.Environ(), gateVariable+"=3")
 		require.NoError(t, cmd.Start())
 		far.Close()
 		if watched {
