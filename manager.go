@@ -23,9 +23,9 @@ import (
 // https://github.com/redislock/redislock/blob/main/docs/calls.md#before-a-process-exits.
 //
 // A process that goes on may drop an idle manager without Close. At most 30 s after its last lock, waiter and request,
-// the manager has no goroutine, timer or subscription. Its next call starts what it needs. It is garbage once the program
-// drops it, or up to a minute later after a failed connection. That also holds with [WithRestartGuard], whose checks end
-// when the manager is garbage collected. A minimum hold or the grace period of a break keeps a timer until it is over.
+// the manager has no goroutine or subscription. Its next call starts what it needs. It is garbage once the program
+// drops it, or up to a minute later after a failed connection. With [WithRestartGuard], a timer goes on checking Redis
+// until the manager is garbage collected. A minimum hold or the grace period of a break keeps a timer until it is over.
 //
 // Always close a manager that has an [Attacher], such as the observer of the otel module, which may refer to it. Also
 // close one whose client has a StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its subscriptions,
@@ -248,9 +248,9 @@ func (m *LockManager) failure(call, key string, reason error) error {
 func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shutdown(ctx) }
 
 // Close stops the manager at once. It fails all waiters with [ErrClosed], stops renewals, even of locks that are in use,
-// and returns when all of the manager's goroutines have exited. Held locks stay held until their lease ends, which
-// [Lock.Done] signals, and can still be unlocked. Close returns an error if it could not tell Redis that the waiters have
-// left; Redis then finds out when their turn comes.
+// and waits for the manager's goroutines to exit. Held locks stay held until their lease ends, which [Lock.Done] signals,
+// and can still be unlocked. Close returns an error if it could not tell Redis that the waiters have left; Redis then
+// finds out when their turn comes.
 //
 // Close also waits for what goes on in the background after a call has returned: the cleanup of a cancelled or timed-out
 // wait, a release that a second [Lock.Unlock] did not wait for, and the late original of a resent request. So call it
@@ -261,10 +261,10 @@ func (m *LockManager) Shutdown(ctx context.Context) error { return m.manager.Shu
 // lease ends.
 //
 // Close takes at most 2 s. If Redis has not answered by then, the error may match [context.DeadlineExceeded]. Pending
-// requests are left to run into the client's timeouts, which takes 5 to 30 s with a [redis.Client]. If Redis executes
-// them late, within that time, their effects are undone. That is not possible once the process has exited, so a key
-// that was just being acquired may then stay taken for one TTL. Close also abandons a blocked observer after 1 s, and
-// reports that in its error.
+// requests and their goroutines are left to run into the client's timeouts, which takes 5 to 30 s with a [redis.Client].
+// If Redis executes them late, within that time, their effects are undone. That is not possible once the process has
+// exited, so a key that was just being acquired may then stay taken for one TTL. Close also abandons a blocked observer
+// after 1 s, and reports that in its error.
 //
 // A service that stops while locks are in use should call [LockManager.Shutdown] with a deadline, which waits for them.
 func (m *LockManager) Close() error { return m.manager.Close() }
