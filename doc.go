@@ -18,8 +18,8 @@
 // [ErrLost] alone, check whether the work was done before you repeat it.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
-// with [Lock.Wait]. Work under [Lock.Context], or it goes on after the lock is lost. A release makes the next live waiter
-// the holder in the same step, without polling.
+// with [Lock.Wait]. Run your work under [Lock.Context], or it goes on after the lock is lost. A release makes the next
+// live waiter the holder in the same step, without polling.
 //
 // # Other kinds of locks
 //

@@ -24,8 +24,9 @@ import (
 //
 // A process that goes on may drop an idle manager without Close. At most 30 s after its last lock, waiter and request,
 // the manager has no goroutine or subscription. Its next call starts what it needs. It is garbage once the program
-// drops it, or up to a minute later after a failed connection. With [WithRestartGuard], a timer goes on checking Redis
-// until the manager is garbage collected. A minimum hold or the grace period of a break keeps a timer until it is over.
+// drops it, or up to a minute later after a failed connection. Only two kinds of timer stay: [WithRestartGuard] goes on
+// checking Redis until the manager is garbage collected, and a minimum hold or the grace period of a break keeps one
+// until it is over.
 //
 // Always close a manager that has an [Attacher], such as the observer of the otel module, which may refer to it. Also
 // close one whose client has a StreamingCredentialsProvider and is older than go-redis 9.24: it keeps its subscriptions,
