@@ -1,8 +1,6 @@
 package survey
 
 import (
-	"cmp"
-	"regexp"
 	"strings"
 	"time"
 
@@ -17,19 +15,11 @@ const (
 	leaderGrace = 5 * time.Second
 )
 
-var graceInName = regexp.MustCompile(` \(grace (\S+)\)$`)
-
 // BreakGrace returns the grace period that a holder needs to end its processes, and whether it is a "redislock run" or
-// "redislock lead". It is told by the holder's note or, as earlier releases keep none for sharers, by its name.
+// "redislock lead". The holder's note tells both.
 func BreakGrace(p redislock.Party) (time.Duration, bool) {
-	text := ""
-	if match := graceInName.FindStringSubmatch(p.Owner); match != nil && p.Mode != redislock.Exclusive {
-		text = match[1]
-	} else if strings.HasPrefix(p.Note["by"], "redislock ") {
-		text = cmp.Or(p.Note["grace"], "500ms") // the first release does not tell
-	}
-	grace, err := time.ParseDuration(text)
-	if err != nil || grace < 0 {
+	grace, err := time.ParseDuration(p.Note["grace"])
+	if !strings.HasPrefix(p.Note["by"], "redislock ") || err != nil || grace < 0 {
 		return 0, false
 	}
 	if grace += killAndRelease; p.Note["by"] == "redislock lead" {
