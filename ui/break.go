@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"unicode"
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/ui/survey"
@@ -53,7 +54,7 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "wrong token", status)
 		return
 	}
-	o.Reason = strings.TrimSpace(o.Reason)
+	o.Reason = strings.TrimSpace(strings.Map(printable, o.Reason))
 	if len(o.KeyBase64) > 0 {
 		o.Key = string(o.KeyBase64)
 	}
@@ -73,6 +74,18 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.WriteHeader(http.StatusNoContent)
+}
+
+// printable maps what people type or paste to what WithReason accepts: any space to a plain one, and other characters
+// that are not printable, such as the joiner in an emoji, to nothing.
+func printable(r rune) rune {
+	switch {
+	case unicode.IsSpace(r):
+		return ' '
+	case !unicode.IsPrint(r):
+		return -1
+	}
+	return r
 }
 
 // isToken reports, in constant time, whether text is the token of WithBreak.

@@ -6,6 +6,7 @@
 //	…
 //	manager, err := redislock.NewLockManager(client, redislock.WithObserver(page))
 //	…
+//	defer manager.Close()
 //	mux.Handle("/locks/", page)
 //
 // The page updates live through server-sent events. All viewers share one reading of Redis, and Redis is not read while

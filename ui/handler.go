@@ -91,7 +91,7 @@ func (p *Page) serveJSON(w http.ResponseWriter, r *http.Request) {
 		all = append(all, stateOf(info, g))
 	case failure == nil:
 		failure = reading.Err
-		for _, l := range wanted.found(reading) {
+		for _, l := range p.found(wanted, reading) {
 			all = append(all, g.State(l))
 		}
 	}

@@ -244,6 +244,18 @@ func TestThePageSaysThatRedisHangs(t *testing.T) {
 	})
 }
 
+func TestAnEventThatWaitedForItsKeyHasTheTimeOfItsSending(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page, locks := observed(t)
+		locks.Slow(time.Hour)
+		began := time.Now()
+		b := openPage(t, page, "key=order:42")
+		time.Sleep(6 * time.Second)
+		require.NotEmpty(t, b.newest().Key.Failure)
+		require.Equal(t, began.Add(5*time.Second).UnixMilli(), b.newest().Now)
+	})
+}
+
 func TestPlotsHaveNoGapsWithSparseSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)

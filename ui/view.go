@@ -46,11 +46,11 @@ func wishOf(query url.Values) (wish, error) {
 }
 
 // matches reports whether each lowercase search word occurs in the key or in a holder's details. A word that ends in *
-// matches a prefix of the key.
-func matches(l *survey.Lock, words []string) bool {
+// matches the beginning of the key, with or without the manager's prefix.
+func matches(l *survey.Lock, words []string, prefix string) bool {
 	for _, word := range words {
-		if prefix, ok := strings.CutSuffix(word, "*"); ok {
-			if !strings.HasPrefix(strings.ToLower(l.Key), prefix) {
+		if start, ok := strings.CutSuffix(word, "*"); ok {
+			if !strings.HasPrefix(strings.ToLower(l.Key), start) && !strings.HasPrefix(strings.ToLower(strings.TrimPrefix(l.Key, prefix)), start) {
 				return false
 			}
 			continue
@@ -71,11 +71,15 @@ func matches(l *survey.Lock, words []string) bool {
 }
 
 // found returns the locks that match the viewer's search, in the requested order.
-func (w wish) found(r *survey.Reading) []*survey.Lock {
+func (p *Page) found(w wish, r *survey.Reading) []*survey.Lock {
+	prefix := ""
+	if m, err := p.manager(); err == nil {
+		prefix = m.Prefix()
+	}
 	words := strings.Fields(strings.ToLower(w.search))
 	var all []*survey.Lock
 	for i := range r.Locks {
-		if l := &r.Locks[i]; matches(l, words) {
+		if l := &r.Locks[i]; matches(l, words, prefix) {
 			all = append(all, l)
 		}
 	}
@@ -113,8 +117,7 @@ type detail struct {
 }
 
 func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure error) *view {
-	now := time.Now()
-	v := &view{Now: now.UnixMilli(), Own: p.ownNow(), CanBreak: p.token != ""}
+	v := &view{Own: p.ownNow(), CanBreak: p.token != ""}
 	g := p.graph()
 	if failure != nil {
 		v.Failure = messageOf(failure)
@@ -125,7 +128,7 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 		if r.Err != nil {
 			v.Missing = messageOf(r.Err)
 		}
-		found := w.found(r)
+		found := p.found(w, r)
 		v.Found = len(found)
 		for _, l := range found[:min(w.rows, len(found))] {
 			v.Rows = append(v.Rows, forDisplay(g.State(l)))
@@ -146,7 +149,8 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	v.Plots = p.history.plots(now, v.Own != nil)
+	now := time.Now() // only here, as the chosen key may have taken seconds
+	v.Now, v.Plots = now.UnixMilli(), p.history.plots(now, v.Own != nil)
 	v.Mishaps = slices.Clone(p.mishaps)
 	slices.Reverse(v.Mishaps)
 	return v

@@ -20,7 +20,7 @@ import (
 
 // A view is what the tests read of an event.
 type view struct {
-	At             int64
+	At, Now        int64
 	Failure        string
 	Locks, Waiting int
 	Found          int

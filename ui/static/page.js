@@ -12,6 +12,58 @@ function make(name, properties, ...children) {
   return e;
 }
 
+// named marks an element, so that patch never takes it for another in its place.
+function named(name, e) {
+  e.dataset.name = name;
+  return e;
+}
+
+// patch gives an element new children, which are elements or text, by changing only what differs. What the reader has
+// focused, scrolled or selected thus stays in the page.
+function patch(parent, ...children) {
+  const kind = (node) => `${node.nodeName} ${node.className} ${node.dataset?.name}`, old = [...parent.childNodes];
+  const kinds = old.map(kind);
+  arrange(parent, children.filter((c) => c !== "").map((child) => {
+    const fresh = child instanceof Node ? child : new Text(child), i = kinds.indexOf(kind(fresh));
+    if (i < 0) return fresh;
+    kinds[i] = undefined;
+    const node = old[i];
+    if (node instanceof Text) return patchText(node, fresh.data);
+    for (const name of node.getAttributeNames()) if (!fresh.hasAttribute(name)) node.removeAttribute(name);
+    for (const { name, value } of fresh.attributes) if (node.getAttribute(name) !== value) node.setAttribute(name, value);
+    node.onclick = fresh.onclick;
+    patch(node, ...fresh.childNodes);
+    return node;
+  }));
+}
+
+// patchText replaces what lies between the common beginning and the common end of two texts, and returns the node.
+function patchText(node, text) {
+  const old = node.data, most = Math.min(old.length, text.length);
+  if (old === text) return node;
+  let head = 0, tail = 0;
+  while (head < most && old[head] === text[head]) head++;
+  while (head + tail < most && old.at(-1 - tail) === text.at(-1 - tail)) tail++;
+  node.replaceData(head, old.length - head - tail, text.slice(head, text.length - tail));
+  return node;
+}
+
+// arrange makes nodes the children of an element, and moves none that are in order.
+function arrange(parent, nodes) {
+  const wanted = new Set(nodes);
+  for (const node of [...parent.childNodes]) if (!wanted.has(node)) node.remove();
+  let next = parent.firstChild;
+  for (const node of nodes) {
+    if (node === next) {
+      next = next.nextSibling;
+      continue;
+    }
+    const focused = document.activeElement;
+    parent.insertBefore(node, next);
+    if (focused !== document.activeElement) focused.focus({ preventScroll: true });
+  }
+}
+
 const count = (n) => n.toLocaleString("en");
 const clock = (time) => new Date(time).toLocaleTimeString("en-GB");
 
@@ -53,12 +105,9 @@ const place = (p) => (p.host ? `${p.host} ${p.pid}` : "");
 // ---- What is shown, as in the address of the page
 
 const wish = { search: "", sort: "waiting", rows: 100, key: "" };
-for (const [key, value] of new URLSearchParams(location.search)) {
-  if (key === "search" || key === "sort") wish[key] = value;
-}
 // The part of the query that names the chosen key. It is passed on as it is, since decoding loses bytes that are not
 // UTF-8. wish.key is that key as the server displays it.
-let keyQuery = location.search.match(/[?&](key(?:_display)?=[^&]+)/)?.[1] ?? "";
+let keyQuery = "";
 const queryOf = (fields) => [`${new URLSearchParams(fields)}`, keyQuery].filter(Boolean).join("&");
 const columns = [
   { title: "Key", sort: "key", ascending: true },
@@ -68,21 +117,36 @@ const columns = [
   { title: "Lease left", sort: "lease", ascending: true, style: "time lease n" },
   { title: "Waiting", sort: "waiting", style: "waiting n" },
 ];
-if (!columns.some((c) => c.sort === wish.sort)) wish.sort = "waiting";
+
+// followAddress shows what the address asks for: at first, and after Back or Forward.
+function followAddress() {
+  const query = new URLSearchParams(location.search);
+  wish.search = $("search").value = query.get("search") ?? "";
+  wish.sort = columns.find((c) => c.sort === query.get("sort"))?.sort ?? "waiting";
+  keyQuery = location.search.match(/[?&](key(?:_display)?=[^&]+)/)?.[1] ?? "";
+  wish.key = [...new URLSearchParams(keyQuery).values()][0] ?? "";
+  showSort();
+  showChoice();
+  pause(false);
+}
+addEventListener("popstate", followAddress);
 
 function want(change) {
+  const step = "key" in change && change.key !== wish.key; // which Back undoes
   Object.assign(wish, change);
-  pause(false);
   const address = queryOf([["search", wish.search], ["sort", wish.sort === "waiting" ? "" : wish.sort]].filter(([, v]) => v));
-  history.replaceState(null, "", address ? `?${address}` : location.pathname);
-  connect();
+  history[step ? "pushState" : "replaceState"](null, "", address ? `?${address}` : location.pathname);
+  pause(false);
 }
 
 // ---- The connection. The browser makes a new one where it has ended, but not after an error of a
 // proxy, nor where it is silent.
 
-let source, heard, last, paused = false;
+let source, heard, last, paused = false, lost = false, refusal = "";
 const patience = 12000; // ms; the server sends something every 5 s
+
+const urlOf = (route) => new URL(route, location.origin + location.pathname).href; // fetch refuses a URL with a password
+const isPlain = (answer) => answer.headers.get("Content-Type")?.startsWith("text/plain");
 
 function connect() {
   source?.close();
@@ -92,44 +156,75 @@ function connect() {
   source = new EventSource(`events?${queryOf({ search: wish.search, sort: wish.sort, rows: wish.rows })}`);
   source.onmessage = (e) => {
     heard = performance.now();
+    lost = false;
+    refusal = "";
     if (document.querySelector("button:active, a:active")) return; // a click is lost if its target is replaced or moved
     last = JSON.parse(e.data);
-    last.received = heard;
     show(last);
   };
-  source.onerror = () => state("lost", "connection lost, trying again");
+  source.onerror = async (e) => {
+    lost = true;
+    refusal = e.target.readyState === EventSource.CLOSED ? await whyRefused().catch(() => "") : "";
+    showState();
+  };
 }
 
-function state(kind, text) {
-  if ($("state").textContent === text) return; // which would be read out again
-  $("state").className = kind;
-  $("state").textContent = text;
+// whyRefused returns the server's reason for refusing a stream, which an EventSource does not tell.
+async function whyRefused() {
+  const answer = await fetch(urlOf("events"));
+  if (answer.status === 503 && isPlain(answer)) return (await answer.text()).trim().slice(0, 100);
+  await answer.body.cancel();
+  return "";
 }
 
 setInterval(() => {
   if (source && (source.readyState === EventSource.CLOSED || performance.now() - heard > patience)) {
-    state("lost", "connection lost, trying again");
+    lost = true;
     connect();
   }
-  age();
 }, 1000);
-
-function age() {
-  if (!last?.at) return;
-  const old = (last.now - last.at + performance.now() - last.received) / 1000;
-  $("age").textContent = `as of ${clock(last.at)}${old >= 3 ? `, ${span(old)} ago` : ""}`;
-}
 
 document.addEventListener("visibilitychange", connect);
 function pause(yes) {
   paused = yes;
   $("pause").setAttribute("aria-pressed", yes);
-  if (yes) state("", "paused");
-}
-$("pause").onclick = () => {
-  pause(!paused);
   connect();
-};
+  showState();
+}
+$("pause").onclick = () => pause(!paused);
+
+// ---- How old the data is. The browser tells that by its own clock, since a frozen Redis causes no event.
+
+// The reading that is shown: when it began, by the server's clock (at) and by the browser's (here), and how many
+// seconds it took.
+let reading;
+const recent = 3; // seconds
+
+function noteReading(v) {
+  const at = v.at - 1000 * v.took_seconds, here = Date.now() - (v.now - at);
+  // An event that was long on its way must not make a reading younger.
+  reading = { at, here: at === reading?.at ? Math.min(here, reading.here) : here, took: v.took_seconds };
+}
+
+function stateAt(age) {
+  if (paused) return ["", "paused"];
+  if (lost) return ["lost", `${refusal || "connection lost"}, trying again`];
+  if (last?.failure) return ["lost", "Redis cannot be read"];
+  if (!reading) return ["", last ? "reading" : "connecting"];
+  if (age < recent) return ["live", "live"];
+  // The server rests four times as long as a reading takes, so the next one ends six times that after this one began.
+  return age < 1 + 7 * reading.took ? ["", "waiting for the next reading"] : ["stale", "stale"];
+}
+
+function showState() {
+  const age = reading && (Date.now() - reading.here) / 1000, [kind, text] = stateAt(age);
+  $("state").className = kind;
+  patch($("state"), text);
+  if (!reading) return;
+  patch($("age"), `as of ${clock(reading.at)}${age >= recent ? `, ${span(age)} ago` : ""}`);
+  for (const plot of Object.values(plots)) plot.asOf(age < recent ? "" : clock(plot === plots.own ? last.now : reading.at));
+}
+setInterval(showState, 500);
 
 // ---- What the server has sent
 
@@ -141,13 +236,12 @@ const plots = {
 $("plots").append(...Object.values(plots).map((p) => p.figure));
 
 function show(v) {
-  if (v.failure) state("lost", "Redis cannot be read");
-  else state("live", v.at ? "live" : "reading");
-  const trouble = v.failure ? `Redis cannot be read: ${v.failure}.${v.at ? ` Showing the state at ${clock(v.at)}.` : ""}`
+  if (v.at) noteReading(v);
+  showState();
+  const trouble = v.failure ? `Redis cannot be read: ${v.failure}.${reading ? ` Showing the state at ${clock(reading.at)}.` : ""}`
     : v.missing ? `Some locks may be missing: ${v.missing}` : "";
   $("trouble").hidden = !trouble;
-  if ($("trouble").textContent !== trouble) $("trouble").textContent = trouble;
-  age();
+  patch($("trouble"), trouble);
   const p = v.plots;
   plots.waiting.show(p.waiting, undefined, p.step, p.end);
   plots.handovers.show(p.handovers, undefined, p.step, p.end);
@@ -161,7 +255,7 @@ function show(v) {
 }
 
 function figure(title, value, ...more) {
-  return make("div", {}, make("dt", {}, title), make("dd", {}, value, ...more));
+  return named(title, make("div", {}, make("dt", {}, title), make("dd", {}, value, ...more)));
 }
 
 function showFigures(v) {
@@ -184,15 +278,14 @@ function showFigures(v) {
   if (v.longest?.held_seconds >= 10) {
     all.push(figure("Longest hold with waiters", heldFor(v.longest), " ", keyButton(v.longest.key, () => choose(v.longest.key))));
   }
-  const focused = [...$("figures").querySelectorAll("button")].indexOf(document.activeElement);
-  $("figures").replaceChildren(...all);
-  $("figures").querySelectorAll("button")[focused]?.focus();
+  patch($("figures"), ...all);
 }
 
 // ---- The table
 
 const head = document.querySelector("thead tr"), body = document.querySelector("tbody");
 const rows = new Map(); // by key
+let rowsFor; // the sort and the search that they are shown for
 
 for (const c of columns) {
   const th = make("th", { scope: "col", className: c.style ?? "" }, c.sort
@@ -206,7 +299,6 @@ function showSort() {
     else c.th.removeAttribute("aria-sort");
   }
 }
-showSort();
 
 function newRow(key) {
   const cells = columns.slice(1).map((c) => make("td", { className: c.style }));
@@ -223,18 +315,19 @@ function fill(row, lock, most) {
   const more = others.length ? ` and ${others.length}${lock.holders.length >= 100 ? "+" : ""} more` : "";
   const where = first && !more ? place(first) : "";
   const mark = () => (lock.possible_deadlock ? make("span", { className: "mark" }, "deadlock?") : "");
-  holder.replaceChildren(mark(), who, make("span", { className: "quiet" }, `${more}  ${where}`));
+  patch(holder, mark(), who, make("span", { className: "quiet" }, `${more}  ${where}`));
   holder.title = `${who}${more} ${where}`;
   const how = !first ? (lock.min_hold_id ? "minimum hold" : "grace period") : lock.paused_seconds ? "restart guard" : lock.leader ? "leader" : lock.limit ? `${permitsHeld(lock)}/${count(lock.limit)} permits` : lock.mode;
-  row.under.replaceChildren(mark(), [how === "exclusive" ? "" : how, `${who}${more}`, where].filter(Boolean).join(" · "));
-  mode.textContent = mode.title = how;
+  patch(row.under, mark(), [how === "exclusive" ? "" : how, `${who}${more}`, where].filter(Boolean).join(" · "));
+  patch(mode, how);
+  mode.title = how;
   mode.classList.toggle("quiet", how === "exclusive"); // so that others stand out
-  held.textContent = first ? heldFor(lock) : "";
+  patch(held, first ? heldFor(lock) : "");
   const slow = lock.waiting > 0 && lock.held_seconds >= 60 && !lock.leader;
   held.classList.toggle("warn", slow);
   held.title = [slow && "Held for over a minute, and others are waiting.", lock.held_at_least && sinceFirstSeen].filter(Boolean).join(" ");
-  lease.textContent = span(first ? Math.min(...lock.holders.map((h) => h.left_seconds ?? Infinity)) : lock.free_in_seconds);
-  row.waiting.textContent = count(lock.waiting);
+  patch(lease, span(first ? Math.min(...lock.holders.map((h) => h.left_seconds ?? Infinity)) : lock.free_in_seconds));
+  patch(row.waiting, count(lock.waiting));
   row.bar.style.width = `${lock.waiting ? Math.max(2, 56 * lock.waiting / most) : 0}px`;
   if (!waiting.firstChild) waiting.append(row.bar, row.waiting);
   row.tr.className = lock.key === wish.key ? "on" : "";
@@ -243,37 +336,36 @@ function fill(row, lock, most) {
 
 function showRows(v) {
   const locks = v.rows ?? [], most = Math.max(1, ...locks.map((l) => l.waiting));
-  // Under somebody's hand rows stay where they are.
-  if (matchMedia("(hover: hover)").matches && body.matches(":hover")) {
+  // Under somebody's hand, or with text selected, rows stay where they are, unless others were asked for.
+  const selection = getSelection(), asked = `${wish.sort} ${wish.search}`;
+  const selected = !selection.isCollapsed && (body.contains(selection.anchorNode) || body.contains(selection.focusNode));
+  if (asked === rowsFor && (selected || (matchMedia("(hover: hover)").matches && body.matches(":hover")))) {
     const order = new Map([...rows.keys()].map((key, i) => [key, i]));
     locks.sort((a, b) => (order.get(a.key) ?? Infinity) - (order.get(b.key) ?? Infinity) || 0);
   }
-  const focused = document.activeElement, old = new Map(rows);
+  rowsFor = asked;
+  const old = new Map(rows);
   rows.clear();
-  let next = body.firstChild;
   for (const lock of locks) {
     const row = old.get(lock.key) ?? newRow(lock.key);
-    old.delete(lock.key);
     rows.set(lock.key, row);
     fill(row, lock, most);
-    if (row.tr === next) next = next.nextSibling;
-    else body.insertBefore(row.tr, next);
   }
-  for (const row of old.values()) row.tr.remove();
-  if (focused !== document.activeElement && focused.isConnected) focused.focus({ preventScroll: true });
+  arrange(body, [...rows.values()].map((row) => row.tr));
 
-  const found = wish.search ? `${count(v.found)} found` : "";
-  if ($("found").textContent !== found) $("found").textContent = found;
+  patch($("found"), wish.search ? `${count(v.found)} found` : "");
+  const cut = v.found > locks.length, full = wish.rows >= 1000;
   $("none").hidden = locks.length > 0;
-  $("none").textContent = wish.search ? "No lock matches." : "No lock is held.";
-  $("more").hidden = v.found <= locks.length || wish.rows >= 1000;
-  $("more").textContent = `Show more (${count(v.found)} in all)`;
+  patch($("none"), wish.search ? "No lock matches." : "No lock is held.");
+  $("more").hidden = !cut || full;
+  patch($("more"), `Show more (${count(v.found)} in all)`);
+  $("rest").hidden = !cut || !full;
+  patch($("rest"), `These are the first ${count(locks.length)} of ${count(v.found)}. Search or sort to see the others.`);
   $("json").href = `locks.json?${new URLSearchParams({ search: wish.search, sort: wish.sort })}`;
 }
 
 $("more").onclick = () => want({ rows: Math.min(1000, wish.rows + 300) });
 let typing;
-$("search").value = wish.search;
 $("search").oninput = () => {
   clearTimeout(typing);
   typing = setTimeout(() => want({ search: $("search").value.trim(), rows: 100 }), 200);
@@ -282,22 +374,41 @@ $("filter").onsubmit = (e) => e.preventDefault();
 
 // ---- The key that was chosen
 
+let confirmation = ""; // of a break of the chosen key
+
 function choose(key) {
-  const from = rows.get(wish.key)?.button;
-  for (const [k, row] of rows) {
-    row.tr.className = k === key ? "on" : "";
-    row.button.setAttribute("aria-pressed", k === key);
-  }
+  const row = rows.get(key || wish.key), top = row?.tr.getBoundingClientRect().top;
   keyQuery = key && `${new URLSearchParams({ [key.startsWith('"') ? "key_display" : "key"]: key })}`;
   want({ key });
-  $("chosen").hidden = !key;
-  if (!key) return from?.focus();
-  $("chosen").replaceChildren(make("h2", { id: "chosen-key" }, key));
-  if (!matchMedia("(min-width: 1000px)").matches) $("chosen").scrollIntoView({ block: "nearest" });
+  showChoice();
+  if (row) scrollBy(0, row.tr.getBoundingClientRect().top - top); // beside the panel, rows may take two lines
+  if (key) return reveal();
+  row?.button.focus({ preventScroll: true });
+  row?.tr.scrollIntoView({ block: "nearest" });
 }
 
+// showChoice marks the chosen key and opens its panel, before the server has told anything of it.
+function showChoice() {
+  for (const [key, row] of rows) {
+    row.tr.className = key === wish.key ? "on" : "";
+    row.button.setAttribute("aria-pressed", key === wish.key);
+  }
+  confirmation = "";
+  $("chosen").hidden = !wish.key;
+  patch($("chosen"), ...headOf(wish.key));
+}
+
+function reveal() {
+  $("chosen").scrollIntoView({ block: matchMedia("(min-width: 1000px)").matches ? "nearest" : "start" });
+}
+
+const headOf = (key) => [
+  make("header", {}, make("h2", { id: "chosen-key" }, key), make("button", { type: "button", onclick: () => choose("") }, "Close")),
+  named("confirmation", make("p", { id: "confirmation", role: "status" }, confirmation)),
+];
+
 function facts(p) {
-  const all = [place(p), p.weight > 1 ? `${p.weight} permits` : "", p.token ? `token ${p.token}` : "", `id ${p.id}`,
+  const all = [place(p), p.weight > 1 ? `${p.weight} permits` : "", p.token ? `fencing token ${p.token}` : "", `id ${p.id}`,
     ...Object.entries(p.note ?? {}).map(([k, v]) => `${k}=${v}`)];
   return make("span", { className: "facts" }, all.filter(Boolean).join(" · "));
 }
@@ -319,53 +430,52 @@ function showChosen(lock, canBreak) {
   const box = $("chosen");
   if (!lock) return;
   wish.key = lock.key;
-  box.hidden = false;
-  const at = Date.parse(lock.at), scroll = box.querySelector(".line")?.scrollTop ?? 0;
-  const focus = box.contains(document.activeElement) ? document.activeElement.dataset.name : undefined;
-  const parts = [make("header", {}, make("h2", { id: "chosen-key" }, lock.key), make("button", { type: "button", onclick: () => choose("") }, "Close"))];
-  parts[0].lastChild.dataset.name = "close";
+  const at = Date.parse(lock.at), parts = headOf(lock.key);
   if (lock.failure) {
     parts.push(make("p", { className: "warn" }, lock.failure));
   } else {
     parts.push(make("p", { title: lock.held_at_least ? sinceFirstSeen : "" }, summary(lock)));
     if (lock.possible_deadlock) parts.push(make("p", { className: "bad" }, "Possible deadlock: see who waits for whom, below."));
+    const next = lock.holders.length > 1 ? " The other holders are not affected." : lock.waiting ? " The next in the queue gets the lock." : "";
     if (canBreak && lock.min_hold_id) {
-      const end = () => askToBreak(lock.key, lock.min_hold_id, `${lock.key}, in a minimum hold.`, "The minimum hold ends now.");
-      parts.push(make("button", { type: "button", className: "grave", onclick: end }, "End the minimum hold…"));
-      parts.at(-1).dataset.name = lock.min_hold_id;
+      const end = () => askToBreak(lock.key, lock.min_hold_id, `${lock.key}, in a minimum hold.`, `The minimum hold ends now.${next}`, "ended the minimum hold");
+      parts.push(named(lock.min_hold_id, make("button", { type: "button", className: "grave", onclick: end }, "End the minimum hold…")));
     }
     parts.push(make("ol", { ariaLabel: "Holders" }, ...lock.holders.map((p) => {
       const li = make("li", {}, make("div", { className: "who" }, make("b", {}, name(p)),
         make("span", { className: "for" }, p.left_seconds === undefined ? "never expires" : `${span(p.left_seconds)} left`)), facts(p));
       if (canBreak && !p.foreign) { // Break cannot tell a foreign holder from its successor
         const what = `${lock.key}, held by ${name(p)}${place(p) ? ` (${place(p)})` : ""}.`;
-        const effect = "The holder is notified, but may keep working for a moment.";
-        const button = make("button", { type: "button", className: "grave", onclick: () => askToBreak(lock.key, p.id, what, effect) }, "Break…");
-        button.dataset.name = p.id;
-        li.append(make("div", {}, button));
+        const effect = `The holder is notified, but may keep working for a moment.${next}`;
+        const ask = () => askToBreak(lock.key, p.id, what, effect, `broke the lock of ${name(p)}`);
+        li.append(make("div", {}, make("button", { type: "button", className: "grave", onclick: ask }, "Break…")));
       }
-      return li;
+      return named(p.id, li);
     })));
     const line = lock.queue ?? [];
-    const named = lock.waiting > line.length ? `; these are the first ${line.length}` : "";
-    parts.push(make("h3", {}, lock.waiting ? `${count(lock.waiting)} waiting${named}` : "Nobody is waiting."));
+    const listed = lock.waiting > line.length ? `; these are the first ${line.length}` : "";
+    parts.push(make("h3", {}, lock.waiting ? `${count(lock.waiting)} waiting${listed}` : "Nobody is waiting."));
     parts.push(make("ol", { className: "line", ariaLabel: "Line", tabIndex: line.length > 8 ? 0 : -1 }, ...line.map((p, i) => {
       const mode = p.mode === "shared" ? "reader, " : p.mode === "exclusive" && lock.mode === "shared" ? "writer, " : "";
-      return make("li", { className: "who" }, make("span", { className: "place" }, `${i + 1}`), make("b", {}, name(p)),
+      return named(p.id, make("li", { className: "who" }, make("span", { className: "place" }, `${i + 1}`), make("b", {}, name(p)),
         make("span", { className: "facts", title: `id ${p.id}` }, [place(p), p.weight > 1 ? `${p.weight} permits` : ""].filter(Boolean).join(" · ")),
-        make("span", { className: "for" }, `${mode}${span((at - Date.parse(p.since)) / 1000)}`));
+        make("span", { className: "for" }, `${mode}${span((at - Date.parse(p.since)) / 1000)}`)));
     })));
     if (lock.chain) parts.push(...chainOf(lock));
   }
-  box.replaceChildren(...parts);
-  const list = box.querySelector(".line");
-  if (list) list.scrollTop = scroll;
-  if (focus) [...box.querySelectorAll("button")].find((b) => b.dataset.name === focus)?.focus();
+  const focused = box.contains(document.activeElement);
+  patch(box, ...parts);
+  if (focused && !box.contains(document.activeElement)) box.focus({ preventScroll: true }); // its holder has gone
 }
 
 document.addEventListener("keydown", (e) => {
   if ($("breaking").open) return;
-  if (e.key === "Escape" && wish.key) choose("");
+  if (e.key === "Escape" && e.target === $("search") && e.target.value) {
+    e.target.value = ""; // as only some browsers do
+    e.target.oninput();
+  } else if (e.key === "Escape" && wish.key) {
+    choose("");
+  }
   if (e.key === "/" && document.activeElement.tagName !== "INPUT") {
     e.preventDefault();
     $("search").focus();
@@ -375,14 +485,13 @@ document.addEventListener("keydown", (e) => {
 // chainOf tells who keeps whom waiting: the holder of the chosen key, who holds what it waits for, and so on.
 function chainOf(lock) {
   const links = lock.chain.map((l) => {
-    const li = make("li", {}, make("b", {}, name(l.holder)), make("span", { className: "facts" }, ` ${place(l.holder)} `),
-      "holds ", make("code", {}, l.key));
+    const li = named(l.key, make("li", {}, make("b", {}, name(l.holder)), make("span", { className: "facts" }, ` ${place(l.holder)} `),
+      "holds ", make("code", {}, l.key)));
     if (!l.wants) {
       li.append(" and is not known to wait for any other lock");
       return li;
     }
-    const to = make("button", { type: "button", onclick: () => { choose(l.wants); $("chosen").focus(); } }, l.wants);
-    to.dataset.name = `wants ${l.wants}`;
+    const to = named(l.wants, make("button", { type: "button", onclick: () => { choose(l.wants); $("chosen").focus(); } }, l.wants));
     li.append(" and has waited ", span(l.wait_seconds), " for ", to, l.others ? `, and for ${count(l.others)} more` : "");
     return li;
   });
@@ -396,9 +505,9 @@ function chainOf(lock) {
 
 function showMishaps(mishaps) {
   $("mishaps").hidden = mishaps.length === 0;
-  $("mishaps").querySelector("ol").replaceChildren(...mishaps.map((l) => make("li", {},
+  patch($("mishaps").querySelector("ol"), ...mishaps.map((l) => named(`${l.at} ${l.id}`, make("li", {},
     make("div", { className: "who" }, make("code", {}, l.key), make("span", { className: "for quiet" }, clock(l.at))),
-    make("div", { className: "facts" }, `${l.reason}${l.held_seconds ? `, after ${span(l.held_seconds)}` : ""} · id ${l.id}`))));
+    make("div", { className: "facts" }, `${l.reason}${l.held_seconds ? `, after ${span(l.held_seconds)}` : ""} · id ${l.id}`)))));
 }
 
 // ---- Taking a lock away, where the server allows it
@@ -406,20 +515,25 @@ function showMishaps(mishaps) {
 // requestBreak returns "" if the server has confirmed the break, and otherwise what went wrong. A login in front of the
 // page may answer in its place, with any status.
 async function requestBreak(order) {
-  const url = new URL("break", location.origin + location.pathname).href; // fetch refuses a URL with a password
-  const advice = "Reload the page: you may have to sign in again.";
+  if (!/[^\s\p{C}]/u.test(order.reason)) return "Give a reason: the holder’s log will show it.";
+  const url = urlOf("break");
+  const signIn = (why) => `The break was not confirmed (${why}). Reload the page: you may have to sign in again.`;
+  const down = (why) => `The break was not confirmed (${why}): the page’s server cannot be reached.`;
   try {
     const answer = await fetch(url, { method: "POST", headers: { "Content-Type": "application/json" }, body: JSON.stringify(order) });
     if (answer.status === 204 && answer.url === url) return "";
-    const explained = !answer.ok && !answer.redirected && answer.headers.get("Content-Type")?.startsWith("text/plain");
-    const status = answer.redirected ? "redirected" : `status ${answer.status}`;
-    return (explained && (await answer.text()).trim()) || `The break was not confirmed (${status}). ${advice}`;
-  } catch (error) {
-    return `no answer: ${error.message}. ${advice}`;
+    if (answer.redirected) return signIn("redirected");
+    const text = !answer.ok && isPlain(answer) ? (await answer.text()).trim() : "";
+    if (text === "wrong token") return "That is the wrong token. Ask whoever runs this page for its break token.";
+    return text || (answer.status >= 502 ? down : signIn)(`status ${answer.status}`);
+  } catch {
+    // A redirect to a login on another site fails in the same way as a server that is down, unless it is not followed.
+    const answer = await fetch(url, { redirect: "manual" }).catch(() => undefined);
+    return answer?.type === "opaqueredirect" ? signIn("redirected") : down("no answer");
   }
 }
 
-function askToBreak(key, holder, what, effect) {
+function askToBreak(key, holder, what, effect, deed) {
   const dialog = $("breaking"), form = dialog.querySelector("form");
   $("breaking-what").textContent = what;
   $("breaking-effect").textContent = effect;
@@ -429,11 +543,17 @@ function askToBreak(key, holder, what, effect) {
     e.preventDefault();
     const failure = await requestBreak({ key_display: key, holder, reason: form.reason.value, token: form.token.value });
     if (form.onsubmit !== submit) return; // the dialog was cancelled meanwhile, and now asks about another break
-    if (failure) $("breaking-failure").textContent = failure;
-    else dialog.close();
+    $("breaking-failure").textContent = failure;
+    if (failure) return;
+    dialog.close();
+    if (key !== wish.key) return;
+    confirmation = `You ${deed} at ${clock(Date.now())}.`;
+    patch($("confirmation"), confirmation);
+    $("confirmation").scrollIntoView({ block: "nearest" });
   };
   dialog.showModal();
 }
 $("keep").onclick = () => $("breaking").close();
 
-connect();
+followAddress();
+if (wish.key) reveal();

@@ -23,7 +23,7 @@ export class Plot {
     this.title = title;
     this.mark = bound ? "≥ " : "";
     this.now = document.createElement("output");
-    this.svg = shape("svg", { role: "img" });
+    this.svg = shape("svg", { role: "img", "aria-label": title });
     const caption = document.createElement("figcaption");
     caption.append(title, this.now);
     this.figure = document.createElement("figure");
@@ -38,6 +38,13 @@ export class Plot {
   // marks has how many locks were lost in each step.
   show(values, marks, step, end) {
     Object.assign(this, { values, marks, step, end });
+    this.draw();
+  }
+
+  // asOf says at which time of day the newest value was read. "": just now.
+  asOf(time) {
+    if (time === this.time) return;
+    this.time = time;
     this.draw();
   }
 
@@ -64,7 +71,7 @@ export class Plot {
       const at = width - minutes * 60000 / step * width / values.length;
       parts.push(shape("text", { x: at, y: height + 13, "text-anchor": at < 20 ? "start" : "middle" }, `−${minutes} min`));
     }
-    parts.push(shape("text", { x: width, y: height + 13, "text-anchor": "end" }, "now"));
+    parts.push(shape("text", { x: width, y: height + 13, "text-anchor": "end" }, this.time ? new Date(end).toLocaleTimeString("en-GB") : "now"));
     let lost = 0;
     marks?.forEach((n, i) => {
       if (n > 0) parts.push(shape("line", { class: "loss", x1: x(i), x2: x(i), y1: height, y2: height - 12 }));
@@ -73,7 +80,7 @@ export class Plot {
 
     let last = values.length - 1;
     while (last > 0 && values[last] === null) last--;
-    let says = values[last] === null ? "not known yet" : `${this.mark}${round(values[last])} now`;
+    let says = values[last] === null ? "not known yet" : `${this.mark}${round(values[last])} ${this.time ? `at ${this.time}` : "now"}`;
     let summary = values[last] === null ? says : `${says}, peak ${this.mark}${round(most)}`;
     if (marks) summary += `; ${lost} locks lost`;
     if (this.pointer !== undefined) {
@@ -84,6 +91,6 @@ export class Plot {
     }
     svg.replaceChildren(...parts);
     svg.setAttribute("aria-label", `${this.title}: ${summary}`);
-    this.now.textContent = says;
+    if (this.now.textContent !== says) this.now.textContent = says;
   }
 }

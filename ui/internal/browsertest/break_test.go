@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
@@ -32,9 +33,9 @@ func TestBreakBehindBasicAuthentication(t *testing.T) {
 		lock := s.hold("billing", "order:42")
 		s.do(chromedp.Navigate(url + "/admin/locks/"))
 		s.choose("order:42")
-		s.shows(chosen, fmt.Sprintf("token %d", lock.Token())) // for up to a second, the page shows the previous holder
+		s.shows(chosen, fmt.Sprintf("fencing token %d", lock.Token())) // for up to a second, the page shows the previous holder
 		s.submitBreak("not the token")
-		s.shows(failure, "wrong token")
+		s.shows(failure, "wrong token.*break token")
 		s.click("#keep")
 		s.breakChosen()
 		require.ErrorIs(t, lock.Unlock(), redislock.ErrLost)
@@ -53,8 +54,9 @@ func TestOnlyABreakThatHappenedClosesTheDialog(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.Handle("/", s.page)
 	mux.Handle("/login", form)
+	mux.Handle("GET /break", http.RedirectHandler("/login", http.StatusFound))
 	mux.Handle("/refresh", status(http.StatusNoContent))
-	mux.HandleFunc("/break", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST /break", func(w http.ResponseWriter, r *http.Request) {
 		if answer, ok := <-answers; ok {
 			answer.ServeHTTP(w, r)
 		}
@@ -66,6 +68,7 @@ func TestOnlyABreakThatHappenedClosesTheDialog(t *testing.T) {
 	// The session has ended, and the login answers.
 	for _, login := range []http.Handler{
 		form, status(http.StatusUnauthorized), http.RedirectHandler("/login", http.StatusFound), http.RedirectHandler("/refresh", http.StatusFound),
+		http.RedirectHandler(serve(t, form).URL, http.StatusFound), // on another site
 	} {
 		answers <- login
 		s.submitBreak(token)
@@ -83,21 +86,45 @@ func TestOnlyABreakThatHappenedClosesTheDialog(t *testing.T) {
 	require.Equal(t, "true", s.text("String("+dialog+".open)"))
 }
 
+func TestBreakDialogSpeaksToAnOperator(t *testing.T) {
+	s := newScene(t)
+	reader := s.process("billing").RLock(t.Context(), "catalog", time.Hour)
+	require.NoError(t, reader.Wait().Err)
+	require.NoError(t, s.process("web").RLock(t.Context(), "catalog", time.Hour).Wait().Err)
+	s.process("importer").Lock(t.Context(), "catalog", time.Hour)
+	site := serve(t, s.page)
+	s.do(chromedp.Navigate(site.URL + "/?key=catalog"))
+	s.shows(chosen, "1 waiting")
+	s.until(`(li => li && (li.querySelector(".grave").focus(), document.activeElement.click(), true))([...document.querySelectorAll("#chosen li")].find(li => li.textContent.startsWith("billing")))`)
+	require.NotContains(t, s.text(dialog+".innerText"), "gets the lock", "the other reader keeps it")
+	require.Contains(t, s.text(dialog+".innerText"), "not the lock’s fencing token")
+
+	s.submit(" \u00a0 ", token)
+	s.shows(failure, "^Give a reason")
+	site.leave()
+	s.submit("it hangs", token)
+	s.shows(failure, "not confirmed.*cannot be reached")
+	site.comeBack()
+	s.submit("it\u00a0hangs\u3000again\u200e", token)
+	s.shows(`document.querySelector("#chosen [role=status]")`, "^You broke the lock of billing")
+	<-reader.Done()
+	require.ErrorContains(t, reader.Err(), "it hangs again")
+	s.until(`document.querySelectorAll("#chosen .grave").length === 1 && ` + chosen + `.contains(document.activeElement)`)
+	s.accessible()
+	s.noComplaints()
+}
+
 func TestAnUpdateLosesNoClick(t *testing.T) {
 	s := newScene(t)
 	s.hold("billing", "order:42")
 	s.do(chromedp.Navigate(s.url))
-	s.text(`window.updates = 0, window.EventSource = class extends EventSource {
-		constructor(url) { super(url); this.addEventListener("message", () => updates++); }
-	}, ""`)
+	s.countUpdates()
 	s.choose("order:42")
 	s.shows(chosen, `Held exclusively for \d`) // the holder has told all, so the button stays where it is
-	var x, y float64
-	_, err := fmt.Sscan(s.text(`(r => [r.x + r.width/2, r.y + r.height/2].join(" "))(document.querySelector("#chosen .grave").getBoundingClientRect())`), &x, &y)
-	require.NoError(t, err)
+	x, y := s.middleOf(`document.querySelector("#chosen .grave")`)
 
 	s.do(chromedp.MouseEvent(chromedp.MousePressed, x, y, chromedp.ButtonLeft, chromedp.ClickCount(1)))
-	s.until("updates > " + s.text("String(updates)"))
+	s.awaitUpdates(1)
 	s.do(chromedp.MouseEvent(chromedp.MouseReleased, x, y, chromedp.ButtonLeft, chromedp.ClickCount(1)))
 	s.until(dialog + ".open")
 

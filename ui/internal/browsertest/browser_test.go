@@ -41,7 +41,10 @@ type tab struct {
 }
 
 func openTab(t *testing.T) *tab {
-	opts := chromedp.DefaultExecAllocatorOptions[:]
+	opts := append(chromedp.DefaultExecAllocatorOptions[:],
+		chromedp.WSURLReadTimeout(patience), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+		chromedp.Flag("blink-settings", "primaryHoverType=2,availableHoverTypes=2"), // it has a mouse
+	)
 	if os.Geteuid() == 0 {
 		opts = append(opts, chromedp.NoSandbox) // which root cannot have
 	}

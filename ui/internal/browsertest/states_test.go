@@ -27,11 +27,12 @@ type scene struct {
 	processes map[string]*redislock.LockManager
 }
 
-func newScene(t *testing.T) *scene {
+// newScene takes the options of the manager that has the page.
+func newScene(t *testing.T, opts ...redislock.Option) *scene {
 	s := &scene{redis: redistest.Start(t), processes: make(map[string]*redislock.LockManager), tab: openTab(t)}
 	page, err := redislockui.New(redislockui.WithTitle("orders, production"), redislockui.WithBreak(token))
 	require.NoError(t, err)
-	s.process("page", redislock.WithObserver(page))
+	s.process("page", append(opts, redislock.WithObserver(page))...)
 	s.page, s.url = page, serve(t, page).URL+"/"
 	s.do(chromedp.EmulateViewport(1280, 860))
 	return s
@@ -70,7 +71,13 @@ const chosen = `document.querySelector("#chosen")`
 func (s *scene) choose(key string) {
 	s.t.Helper()
 	s.until(`(e => e && (e.querySelector(".key").click(), true))(` + rowOf(key) + `)`)
-	s.until(fmt.Sprintf(`document.querySelector("#chosen:not([hidden]) header h2")?.textContent === %q`, survey.Display(key)))
+	s.opened(key)
+}
+
+// opened waits until the panel has the server's details of a key.
+func (s *scene) opened(key string) {
+	s.t.Helper()
+	s.until(fmt.Sprintf(`document.querySelector("#chosen:not([hidden]):has(h3) h2")?.textContent === %q`, survey.Display(key)))
 }
 
 // breakChosen breaks the chosen key, and waits until the page has confirmed that.
@@ -84,7 +91,13 @@ func (s *scene) breakChosen() {
 func (s *scene) submitBreak(token string) {
 	s.t.Helper()
 	s.click("#chosen .grave")
-	s.text(fmt.Sprintf(`(f => (f.reason.value = "it hangs", f.token.value = %q, f.requestSubmit(), ""))(document.querySelector("#breaking form"))`, token))
+	s.submit("it hangs", token)
+}
+
+// submit fills in the open dialog.
+func (s *scene) submit(reason, token string) {
+	s.t.Helper()
+	s.text(fmt.Sprintf(`(f => (f.reason.value = %q, f.token.value = %q, f.requestSubmit(), ""))(document.querySelector("#breaking form"))`, reason, token))
 }
 
 // playStates brings about each state that a key can be in.

@@ -1,0 +1,140 @@
+package browsertest
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+)
+
+const (
+	state = `document.querySelector("#state")`
+	age   = `document.querySelector("#age")`
+	plot  = `document.querySelector("#plots output")`
+)
+
+func TestFrozenRedisIsNotShownAsLive(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "order:42")
+	s.do(chromedp.Navigate(s.url + "?key=order:42"))
+	s.opened("order:42")
+	s.shows(state, "^live$")
+	// The page tells the age from 3 s on. From then on, nothing may claim to be current.
+	s.text(`window.lies = [], new MutationObserver(() => {
+		const says = [` + state + `, ` + age + `, ` + plot + `].map(e => e.textContent).join(" ");
+		if (says.includes("ago") && /live|now/.test(says)) lies.push(says);
+	}).observe(document.body, {subtree: true, childList: true, characterData: true}), ""`)
+	s.redis.Freeze()
+	s.shows(age, "ago")
+	require.Empty(t, s.text("lies.join()"))
+	s.shows(state, "Redis cannot be read")
+	s.accessible()
+	s.redis.Thaw()
+	s.shows(state, "^live$")
+	require.Empty(t, s.text("lies.join()"))
+	s.noComplaints()
+}
+
+// The events and the browser's clock are imitations, so that the test decides how much time passes.
+func TestStateFollowsTheAgeOfTheReading(t *testing.T) {
+	s := newScene(t)
+	s.do(chromedp.Navigate(s.url))
+	s.shows(state, "^live$")
+	s.text(`window.time = Date.now(), Date.now = () => time, window.EventSource = class {
+		static CLOSED = 2;
+		constructor() { window.stream = this; }
+		close() {}
+	}, performance.now = () => 0, ""`)
+	s.click("#pause")
+	s.click("#pause")
+	event := func(at, now int, took float64) {
+		s.text(fmt.Sprintf(`stream.onmessage({data: JSON.stringify({at: %d, now: %d, took_seconds: %v, locks: 0, waiting: 0, found: 0,
+			plots: {end: 0, step: 5000, waiting: [39], handovers: [0]}})}), ""`, at, now, took))
+	}
+	after := func(d time.Duration, wantState, wantAge, wantPlot string) {
+		t.Helper()
+		s.text(fmt.Sprintf(`time += %d, ""`, d.Milliseconds()))
+		s.shows(age, `^as of [\d:]+`+wantAge+"$")
+		require.Equal(t, wantState, s.text(state+".textContent"))
+		require.Regexp(t, wantPlot, s.text(plot+".textContent"))
+		require.Equal(t, "true", s.text(`String(document.querySelector("#trouble").hidden)`))
+	}
+	event(100_000, 100_000, 0)
+	after(2900*time.Millisecond, "live", "", "39 now")
+	after(100*time.Millisecond, "stale", ", 3.0s ago", `39 at \d`)
+	require.Equal(t, `fixed "not live"`, s.text(`(style => style.position + " " + style.content)(getComputedStyle(`+state+`, "::after"))`))
+	s.accessible()
+	event(100_000, 101_000, 0) // it was long on its way
+	after(5*time.Second, "stale", ", 8.0s ago", `39 at \d`)
+	event(0, 120_000, 0) // after a pause, the server has no reading
+	after(20*time.Second, "stale", ", 28s ago", `39 at \d`)
+
+	// A large Redis, which takes 2 s to read, and is read every 10 s.
+	event(200_000, 200_000, 2)
+	after(0, "live", "", "39 now")
+	after(10*time.Second, "waiting for the next reading", ", 12s ago", `39 at \d`)
+	after(3*time.Second, "stale", ", 15s ago", `39 at \d`)
+	s.noComplaints()
+}
+
+func TestSuggestedSearchWorksUnderAPrefix(t *testing.T) {
+	s := newScene(t, redislock.WithPrefix("Shop:"))
+	for _, key := range []string{"order:1", "order:2", "reorder:1"} {
+		s.hold("page", key)
+	}
+	s.do(chromedp.Navigate(s.url))
+	s.until(rowOf("Shop:reorder:1"))
+	s.search("order:*")
+	s.shows(`document.querySelector("#found")`, "^2 found")
+	s.do(chromedp.Navigate(s.url + "?search=shop:order:1*"))
+	s.shows(`document.querySelector("#found")`, "^1 found")
+}
+
+func TestListSaysThatItEnds(t *testing.T) {
+	s := newScene(t)
+	s.holdMany(1005)
+	s.do(chromedp.Navigate(s.url))
+	for _, rows := range []int{400, 700, 1000} {
+		s.click("#more:not([hidden])")
+		s.until(fmt.Sprintf(`document.querySelectorAll("tbody tr").length === %d`, rows))
+	}
+	require.Contains(t, s.text(`document.querySelector("#list").innerText.slice(-200)`), "the first 1,000 of 1,005")
+}
+
+func TestViewerIsToldWhyItIsRefused(t *testing.T) {
+	s := newScene(t)
+	var viewers []*http.Response
+	for range 100 {
+		viewer, err := http.Get(s.url + "events")
+		require.NoError(t, err)
+		defer viewer.Body.Close()
+		viewers = append(viewers, viewer)
+	}
+	s.do(chromedp.Navigate(s.url))
+	s.shows(state, "too many viewers")
+	s.do(chromedp.EmulateViewport(320, 568))
+	s.accessible()
+	for _, viewer := range viewers {
+		require.NoError(t, viewer.Body.Close())
+	}
+	s.shows(state, "^live$")
+}
+
+func TestLockOpenedWithoutTheServerCanBeClosed(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "order:42")
+	site := serve(t, s.page)
+	s.do(chromedp.Navigate(site.URL))
+	s.until(rowOf("order:42"))
+	site.leave()
+	s.shows(state, "connection lost")
+	s.click("tbody .key")
+	require.Equal(t, "order:42Close", s.text(chosen+".textContent"))
+	s.click("#chosen header button")
+	s.until(chosen + ".hidden")
+}
