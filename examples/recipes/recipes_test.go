@@ -442,7 +442,7 @@ func TestJobInTheBackgroundWaitsForItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), make(chan error, 1)
 		require.NoError(t, locks.Do(t.Context(), "order:42", time.Minute, func(ctx context.Context) error {
-			later(ctx, locks, "42", func(ctx context.Context) error { ran <- ctx.Err(); return nil })
+			later(ctx, locks.LockManager, "42", func(ctx context.Context) error { ran <- ctx.Err(); return nil })
 			time.Sleep(20 * time.Second)
 			require.Empty(t, ran)
 			return nil
