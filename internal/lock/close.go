@@ -7,7 +7,7 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 )
 
-// Close fails all waiters, stops all renewals, and returns when every goroutine of the manager has ended.
+// Close fails all waiters, stops all renewals, and waits a limited time for the manager's goroutines.
 func (table *Table) Close() error { return table.NewError(CallClose, "", table.close()) }
 
 func (table *Table) close() error {

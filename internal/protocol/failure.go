@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/internal/goredis"
 )
 
-// A Failure is what an error means for the failed request. Only Classify decides this; all other code uses the Failure.
+// A Failure is what an error means for the failed request. Classify decides this.
 type Failure uint8
 
 const (
