@@ -5,6 +5,9 @@ package tusdlock
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
 	"sync"
 	"time"
 
@@ -26,6 +29,9 @@ const (
 )
 
 var renewed = redislock.WithAutoRenew(redislock.UntilUnlock)
+
+// errCannotLock hides the cause from the client. tusd would send the text of any error that is not of its own type.
+var errCannotLock = handler.NewError("ERR_INTERNAL_SERVER_ERROR", "upload cannot be locked", http.StatusInternalServerError)
 
 // A Locker is the [handler.Locker] of one instance of tusd.
 type Locker struct {
@@ -60,6 +66,18 @@ func (l *Locker) holdOf(id string) *hold {
 
 func key(id string) string { return "tusd:" + id }
 
+// acquire waits for the lock of an upload. If that is lost before it is handed over, nothing has been written under it,
+// so acquire gets in line again.
+func (l *Locker) acquire(ctx context.Context, id string, opts ...redislock.LockOption) (*redislock.Lock, error) {
+	opts = append(opts, renewed)
+	for {
+		held, err := l.manager.Acquire(ctx, key(id), lease, opts...)
+		if !errors.Is(err, redislock.ErrLost) || ctx.Err() != nil {
+			return held, err
+		}
+	}
+}
+
 type lock struct {
 	locker *Locker
 	id     string
@@ -77,10 +95,10 @@ type hold struct {
 
 // Lock waits for its turn, which prompts the current holder to release the upload. It fails with
 // [handler.ErrLockTimeout] when ctx ends. requestUnlock is called when another request wants the upload, or when the
-// lock is lost.
+// lock is lost. An error of Redis is logged to [log/slog.Default], and the client gets a 500 without its text.
 func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 	for {
-		held, err := l.locker.manager.Acquire(ctx, key(l.id), lease, renewed)
+		held, err := l.locker.acquire(ctx, l.id)
 		switch {
 		case err == nil:
 		case ctx.Err() != nil:
@@ -88,7 +106,8 @@ func (l *lock) Lock(ctx context.Context, requestUnlock func()) error {
 		case errors.Is(err, redislock.ErrClosed):
 			return handler.ErrServerShutdown
 		default:
-			return err
+			slog.ErrorContext(ctx, "tusdlock: cannot lock an upload", "id", l.id, "error", err)
+			return fmt.Errorf("%w: %w", errCannotLock, err)
 		}
 		h := &hold{Lock: held, over: make(chan struct{}), writing: make(chan struct{})}
 		before, taken := l.locker.holds.LoadOrStore(l.id, h)
