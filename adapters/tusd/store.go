@@ -3,6 +3,7 @@ package tusdlock
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"sync"
@@ -23,6 +24,7 @@ type store struct {
 	inner    handler.StoreComposer  // as it was before
 	composer *handler.StoreComposer // what tusd uses
 	locker   *Locker
+	s3       s3Settings // if the store is an s3store
 	warning  sync.Once
 }
 
@@ -31,7 +33,7 @@ func wrapStore(composer *handler.StoreComposer, locker *Locker) {
 		slog.Warn(unchecked)
 		return
 	}
-	s := &store{inner: *composer, composer: composer, locker: locker}
+	s := &store{inner: *composer, composer: composer, locker: locker, s3: s3SettingsOf(composer.Core)}
 	composer.UseCore(s)
 	if composer.UsesTerminater {
 		composer.UseTerminater(s)
@@ -64,16 +66,17 @@ func (s *store) wrap(u handler.Upload, id string) handler.Upload {
 	}
 	for _, extension := range []any{s.composer.Terminater, s.composer.Concater, s.composer.LengthDeferrer, s.composer.ContentServer} {
 		if _, wrapped := extension.(*store); extension != nil && !wrapped {
-			s.warning.Do(func() { go warnUnchecked() }) // the request holds a lock, and the log may have stalled
+			s.warning.Do(func() { go warn(unchecked) })
 			return u
 		}
 	}
 	return &upload{Upload: u, store: s, id: id}
 }
 
-func warnUnchecked() {
+// warn runs in a goroutine of its own, because the request holds a lock, and the log may have stalled.
+func warn(message string, args ...any) {
 	defer func() { _ = recover() }() // in this goroutine, a logger's panic would end the process
-	slog.Warn(unchecked)
+	slog.Warn(message, args...)
 }
 
 func unwrap(u handler.Upload) handler.Upload {
@@ -120,12 +123,18 @@ type upload struct {
 	handler.Upload
 	store *store
 	id    string // of a new upload, empty until tusd has asked for it
+
+	inS3       bool // false until tusd has asked for the offset, as it does before a write
+	wroteParts bool
 }
 
 func (u *upload) GetInfo(ctx context.Context) (handler.FileInfo, error) {
 	info, err := u.Upload.GetInfo(ctx)
 	if u.id == "" {
 		u.id = info.ID
+	}
+	if !u.inS3 && info.Storage["Type"] == "s3store" {
+		u.inS3 = true
 	}
 	return info, err
 }
@@ -143,17 +152,24 @@ func (u *upload) guard(ctx context.Context, write func(ctx context.Context) erro
 	ctx, cancel := h.Context(ctx)
 	defer cancel()
 	err := write(ctx)
-	if err != nil && h.Err() != nil {
+	if err != nil && h.Err() != nil && !errors.Is(err, errWithheld) {
 		return handler.ErrUploadInterrupted
 	}
 	return err
 }
 
-func (u *upload) WriteChunk(ctx context.Context, offset int64, src io.Reader) (n int64, err error) {
+func (u *upload) WriteChunk(ctx context.Context, offset int64, src io.Reader) (int64, error) {
+	if h := u.store.locker.holdOf(u.id); h != nil && !h.beginWrite() {
+		return 0, handler.ErrUploadInterrupted
+	}
+	if u.inS3 {
+		return u.writeParts(ctx, offset, src)
+	}
+	return u.write(ctx, offset, src)
+}
+
+func (u *upload) write(ctx context.Context, offset int64, src io.Reader) (n int64, err error) {
 	if h := u.store.locker.holdOf(u.id); h != nil {
-		if !h.beginWrite() {
-			return 0, handler.ErrUploadInterrupted
-		}
 		src = body{src, h.Lock}
 	}
 	err = u.guard(ctx, func(ctx context.Context) error {
@@ -180,12 +196,15 @@ func (u *upload) Terminate(ctx context.Context) error {
 // FinishUpload acquires a lost lock again, and is not cancelled by a loss: once all bytes are stored, tusd lets no
 // later request finish the upload. So it does without the lock if Redis fails, and gives up only for another holder.
 func (u *upload) FinishUpload(ctx context.Context) error {
+	if u.wroteParts {
+		return u.finishParts(ctx)
+	}
 	locker := u.store.locker
 	if h := locker.holdOf(u.id); h != nil && h.Err() != nil {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
 		defer cancel()
-		again, err := locker.manager.Acquire(ctx, key(u.id), lease, renewed, redislock.WithWaitTimeout(lease))
+		again, err := locker.acquire(ctx, u.id, redislock.WithWaitTimeout(lease))
 		if errors.As(err, new(*redislock.HeldError)) {
 			return errors.Join(handler.ErrUploadInterrupted, err)
 		}
@@ -193,6 +212,9 @@ func (u *upload) FinishUpload(ctx context.Context) error {
 	}
 	return u.Upload.FinishUpload(ctx)
 }
+
+// errWithheld tells a write that has failed on its body from one that has failed in the store.
+var errWithheld = fmt.Errorf("%w: its lock is lost", handler.ErrUploadInterrupted)
 
 // A body withholds what arrives after the lock is lost.
 type body struct {
@@ -203,7 +225,7 @@ type body struct {
 func (b body) Read(p []byte) (int, error) {
 	n, err := b.src.Read(p)
 	if b.lock.Err() != nil {
-		return 0, handler.ErrUploadInterrupted
+		return 0, errWithheld
 	}
 	return n, err
 }

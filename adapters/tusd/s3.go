@@ -1,0 +1,220 @@
+package tusdlock
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/tus/tusd/v2/pkg/handler"
+
+	"github.com/redislock/redislock"
+)
+
+// s3store takes the sum of an upload's pieces for its offset, whatever their places. The pieces are the parts, and a tail
+// that is too short for a part, which the next write puts before its own bytes. So a missing piece, or one too many,
+// would corrupt the upload. This file prevents the first, and detects the second.
+
+var (
+	// errDiscarded is a 500, so that the client asks for the offset again, finds no upload, and starts over.
+	errDiscarded = handler.NewError("ERR_UPLOAD_DISCARDED", "upload cannot be finished safely, and must start over", http.StatusInternalServerError)
+
+	// errIncomplete matches s3store's error for a download before the upload is finished.
+	errIncomplete = handler.Error{ErrorCode: "ERR_INCOMPLETE_UPLOAD"}
+
+	errUnexplained = errors.New("its offset is not what this request has written, so another may have written at the same time")
+)
+
+// writeParts hands s3store one piece at a time. Given more, it would send them side by side, and one that is cancelled,
+// fails or dies with its process would leave a gap.
+func (u *upload) writeParts(ctx context.Context, offset int64, src io.Reader) (written int64, err error) {
+	info, err := u.Upload.GetInfo(ctx) // which s3store has kept
+	if err != nil {
+		return 0, err
+	}
+	u.wroteParts = true
+	ahead := &readAhead{body: src, dir: u.store.s3.tempDir}
+	defer ahead.close()
+	for room, later := u.store.s3.room(info.Size, offset); src != nil; room = later {
+		p := &piece{src: src, room: room, whenFull: func() { ahead.start(later) }}
+		n, err := u.writePiece(ctx, info, offset+written, p)
+		if written += n; err != nil || n < room {
+			return written, err
+		}
+		src = ahead.stop()
+	}
+	return written, nil
+}
+
+// writePiece writes p, and checks that the store's offset is then what this write explains.
+func (u *upload) writePiece(ctx context.Context, info handler.FileInfo, offset int64, p *piece) (int64, error) {
+	n, err := u.write(ctx, offset, p)
+	if n == 0 && errors.Is(err, errWithheld) || err != nil && !p.begun { // s3store has sent nothing
+		return n, err
+	}
+	if err == nil && n < p.read { // s3store may drop a piece without an error once its context has ended
+		err = handler.ErrUploadInterrupted
+	}
+	end := offset + p.read
+	last := !info.SizeIsDeferred && end == info.Size
+	if err == nil && last { // S3 will compare the parts with those that this request knows: see finishParts
+		return n, nil
+	}
+	// A write that has failed may have arrived. If not, the tail is gone, which s3store removes first.
+	found, checkErr := u.check(ctx, func(found int64) bool { return found == end || err != nil && found <= offset })
+	switch {
+	case checkErr != nil:
+		return n, checkErr
+	case err != nil && last && found == end:
+		// tusd must finish the upload now, as it lets no later request do so. s3store has to look its parts up for that.
+		fresh, err := u.store.inner.Core.GetUpload(context.WithoutCancel(ctx), u.id)
+		if err != nil {
+			return n, err
+		}
+		u.Upload = fresh
+		return p.read, nil
+	}
+	return n, err
+}
+
+// check returns the upload's offset if that is explained, and otherwise discards the upload. Two requests can write at
+// once before one learns that it has lost its lock. The later of the two then finds an offset that it cannot explain.
+func (u *upload) check(ctx context.Context, explained func(offset int64) bool) (offset int64, err error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
+	defer cancel()
+	var info handler.FileInfo
+	look := func() (err error) { _, info, err = u.lookUp(ctx); return err }
+	if err := persist(ctx, look); err != nil || explained(info.Offset) {
+		return info.Offset, err
+	}
+	// The lock comes first: a successor must not finish a corrupt upload during the pauses.
+	locked, unlock := u.exclude(ctx)
+	defer unlock()
+	err = persist(ctx, func() error { // a store may be late in showing a write
+		if err := look(); err != nil || explained(info.Offset) {
+			return err
+		}
+		return errUnexplained
+	})
+	if err != nil {
+		return 0, u.discard(ctx, locked, err)
+	}
+	return info.Offset, nil
+}
+
+// finishParts finishes an upload whose last piece this request has written, or else discards it: its offset would tell
+// the client that it is complete, or would count a stray piece. It needs no lock to be right, as S3 refuses parts that
+// have changed. It outlasts its request, whose time the last pieces may have used up.
+func (u *upload) finishParts(request context.Context) error {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
+	defer cancel()
+	defer context.AfterFunc(request, func() { time.AfterFunc(finishWithin, cancel) })()
+
+	var locked bool
+	h := u.store.locker.holdOf(u.id)
+	lost := h != nil && h.Err() != nil
+	if lost { // a successor may have written the last piece too, and be finishing the upload
+		var unlock func()
+		locked, unlock = u.exclude(ctx)
+		defer unlock()
+	}
+	err := persist(ctx, func() error {
+		info, err := u.Upload.GetInfo(ctx)
+		switch {
+		case err != nil:
+			return err
+		case info.Offset != info.Size:
+			return errUnexplained
+		}
+		return u.Upload.FinishUpload(ctx)
+	})
+	if err == nil {
+		return nil
+	}
+	ctx, cancelDiscard := context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
+	defer cancelDiscard()
+	if !lost {
+		var unlock func()
+		locked, unlock = u.exclude(ctx)
+		defer unlock()
+	}
+	return u.discard(ctx, locked, err)
+}
+
+// exclude tries to keep other requests from the upload, which interrupts a successor. It asks Redis, because a request
+// learns late that its lock is gone. It gives up if Redis fails, or the successor outlasts tusd's grace of 10 s.
+func (u *upload) exclude(ctx context.Context) (locked bool, unlock func()) {
+	ctx, cancel := context.WithTimeout(ctx, 2*lease)
+	defer cancel()
+	if h := u.store.locker.holdOf(u.id); h != nil {
+		if err := h.Extend(ctx, lease); h.Err() == nil {
+			return err == nil, func() {}
+		}
+	}
+	again, err := u.store.locker.acquire(ctx, u.id, redislock.WithWaitTimeout(2*lease))
+	return err == nil, func() { _ = again.Unlock() } // harmless if it is nil
+}
+
+// discard removes the upload, unless another request has finished it: that would delete an object whose client has been
+// told of its success. It returns the error for the client.
+func (u *upload) discard(ctx context.Context, locked bool, cause error) error {
+	var fresh handler.Upload
+	var info handler.FileInfo
+	err := persist(ctx, func() (err error) { fresh, info, err = u.lookUp(ctx); return err })
+	if err != nil {
+		return err
+	}
+	// Without the lock, another request may be finishing it right now.
+	if !info.SizeIsDeferred && info.Offset == info.Size && (!locked || !isUnfinished(ctx, fresh)) {
+		if errors.Is(cause, errUnexplained) {
+			return handler.ErrUploadInterrupted
+		}
+		return cause
+	}
+	remover := u.store.inner.Terminater
+	if remover == nil { // clients may not remove uploads, but the store can
+		remover, _ = u.store.inner.Core.(handler.TerminaterDataStore)
+	}
+	err = errors.ErrUnsupported
+	if remover != nil {
+		err = persist(ctx, func() error { return remover.AsTerminatableUpload(fresh).Terminate(ctx) })
+	}
+	if err != nil {
+		go warn("tusdlock: cannot remove an upload that may be corrupt", "id", u.id, "cause", cause, "error", err)
+	} else {
+		go warn("tusdlock: discarded an upload", "id", u.id, "cause", cause)
+	}
+	return cmp.Or[error](err, errDiscarded)
+}
+
+// lookUp reads the upload's state from S3. An upload of s3store does that only once.
+func (u *upload) lookUp(ctx context.Context) (handler.Upload, handler.FileInfo, error) {
+	fresh, err := u.store.inner.Core.GetUpload(ctx, u.id)
+	if err != nil {
+		return nil, handler.FileInfo{}, err
+	}
+	info, err := fresh.GetInfo(ctx)
+	return fresh, info, err
+}
+
+// isUnfinished reports whether the store is sure that there is no object yet. The offset is the same before and after.
+func isUnfinished(ctx context.Context, u handler.Upload) bool {
+	object, err := u.GetReader(ctx)
+	if err == nil {
+		_ = object.Close()
+	}
+	return errors.Is(err, errIncomplete)
+}
+
+// persist calls try until it succeeds or the upload is gone, with pauses of 3 s in all.
+func persist(ctx context.Context, try func() error) error {
+	for pause := 200 * time.Millisecond; ; pause *= 2 {
+		err := try()
+		if err == nil || errors.Is(err, handler.ErrNotFound) || pause > 2*time.Second || ctx.Err() != nil {
+			return err
+		}
+		time.Sleep(pause)
+	}
+}

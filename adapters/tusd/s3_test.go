@@ -1,0 +1,504 @@
+package tusdlock_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/tus/tusd/v2/pkg/handler"
+	"github.com/tus/tusd/v2/pkg/s3store"
+
+	"github.com/redislock/redislock"
+	tusdlock "github.com/redislock/redislock/adapters/tusd"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/redislocktest"
+)
+
+// The tests have s3store's default sizes in KiB in place of MiB.
+const kib = 1 << 10
+
+var errS3 = errors.New("SlowDown")
+
+func randomBytes(n int) []byte {
+	data := make([]byte, n)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+	return data
+}
+
+func newS3Store(t testing.TB, b *bucket, n network) s3store.S3Store {
+	store := s3store.New("uploads", s3Client{bucket: b, network: n})
+	store.MinPartSize, store.PreferredPartSize, store.TemporaryDirectory = 5*kib, 50*kib, t.TempDir()
+	return store
+}
+
+// An s3Upload is a file of 160 KiB on its way to an imitated bucket.
+type s3Upload struct {
+	*testing.T
+	*bucket
+	locks   *redislocktest.Manager
+	healthy instance // has a manager of its own, and no trouble with the bucket
+	file    []byte
+	url     string
+}
+
+func withS3Upload(t *testing.T, test func(u *s3Upload)) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &s3Upload{T: t, bucket: newBucket(), locks: redislocktest.New(t), file: randomBytes(160 * kib)}
+		u.healthy = u.instanceOn(u.locks.Another(), newS3Store(t, u.bucket, direct).UseIn)
+		u.create("Upload-Length", strconv.Itoa(len(u.file)))
+		test(u)
+		time.Sleep(time.Minute) // for tusd's goroutines, which outlast their requests
+	})
+}
+
+func (u *s3Upload) create(headers ...string) {
+	u.url = u.healthy.serve(request("POST", "http://tusd/files/", nil, headers...)).Header().Get("Location")
+}
+
+func (u *s3Upload) instanceOn(locks *redislock.LockManager, useStore func(*handler.StoreComposer)) instance {
+	composer := handler.NewStoreComposer()
+	useStore(composer)
+	tusdlock.New(locks).UseIn(composer)
+	tusd, err := serveWith(composer)
+	require.NoError(u, err)
+	return instance{tusd}
+}
+
+func (u *s3Upload) instance(n network) instance {
+	return u.instanceOn(u.locks.LockManager, newS3Store(u, u.bucket, n).UseIn)
+}
+
+// patch carries the file from one offset to another, in KiB.
+func (u *s3Upload) patch(from, to int) *http.Request {
+	return patch(u.url, strconv.Itoa(from*kib), bytes.NewReader(u.file[from*kib:to*kib]))
+}
+
+func (u *s3Upload) send(to instance, r *http.Request) {
+	u.Helper()
+	answer := to.serve(r)
+	require.Equal(u, http.StatusNoContent, answer.Code, answer.Body)
+}
+
+func (u *s3Upload) loseLock() { u.locks.Lose("tusd:" + path.Base(u.url)) }
+
+// requireResumed sends what the store lacks, as a client does after an error.
+func (u *s3Upload) requireResumed() {
+	u.Helper()
+	head := u.healthy.serve(request("HEAD", u.url, nil))
+	require.Equal(u, http.StatusOK, head.Code)
+	offset, err := strconv.Atoi(head.Header().Get("Upload-Offset"))
+	require.NoError(u, err)
+	u.send(u.healthy, patch(u.url, strconv.Itoa(offset), bytes.NewReader(u.file[offset:])))
+	u.requireFinished()
+}
+
+func (u *s3Upload) requireFinished() {
+	u.Helper()
+	require.True(u, bytes.Equal(u.file, u.object()), "the object differs from the file, and has %d bytes", len(u.object()))
+}
+
+func (u *s3Upload) requireDiscarded(answer *httptest.ResponseRecorder) {
+	u.Helper()
+	require.Contains(u, answer.Body.String(), "ERR_UPLOAD_DISCARDED")
+	require.Equal(u, http.StatusInternalServerError, answer.Code)
+	require.Equal(u, http.StatusNotFound, u.healthy.serve(request("HEAD", u.url, nil)).Code)
+	require.Empty(u, u.objects)
+	require.Nil(u, u.parts)
+}
+
+// at gives the nth call of a kind to trouble, and the others to n.
+func (n network) at(kind string, nth int32, trouble network) network {
+	var count atomic.Int32
+	return func(c call) error {
+		if c.kind == kind && count.Add(1) == nth {
+			return trouble(c)
+		}
+		return n(c)
+	}
+}
+
+// each gives all calls of a kind to trouble, and the others to n.
+func (n network) each(kind string, trouble network) network {
+	return func(c call) error {
+		if c.kind == kind {
+			return trouble(c)
+		}
+		return n(c)
+	}
+}
+
+var (
+	fine      network = direct
+	refused   network = func(call) error { return errS3 }
+	replyLost network = func(c call) error { return errors.Join(c.apply(), errS3) }
+	hanging   network = func(c call) error { <-c.ctx.Done(); return c.ctx.Err() }
+)
+
+func delayed(d time.Duration) network {
+	return func(c call) error {
+		select {
+		case <-time.After(d):
+		case <-c.ctx.Done():
+		}
+		return direct(c)
+	}
+}
+
+// unstoppable arrives after d, even if its context has ended.
+func unstoppable(d time.Duration) network {
+	return func(c call) error { time.Sleep(d); return c.apply() }
+}
+
+func TestS3InterruptedWriteLeavesNoGap(t *testing.T) {
+	for name, c := range map[string]struct {
+		trouble   network
+		meanwhile func(*s3Upload)
+	}{
+		"the lock is lost":        {hanging, (*s3Upload).loseLock},
+		"tusd's grace ends":       {hanging, func(u *s3Upload) { u.healthy.serve(request("HEAD", u.url, nil)) }},
+		"S3 refuses the write":    {refused, func(*s3Upload) {}},
+		"the reply of S3 is lost": {replyLost, func(*s3Upload) {}},
+	} {
+		for _, tail := range []int{0, 3} {
+			t.Run(name+", after a tail of "+strconv.Itoa(tail), func(t *testing.T) {
+				withS3Upload(t, func(u *s3Upload) {
+					u.send(u.healthy, u.patch(0, tail))
+					// The trouble meets the piece that follows the tail, in whichever order the pieces are sent.
+					answers := u.instance(fine.each("write", func(write call) error {
+						if write.size >= 45*kib {
+							return c.trouble(write)
+						}
+						return direct(write)
+					})).inBackground(u.patch(tail, 52))
+					time.Sleep(time.Second)
+					c.meanwhile(u)
+					require.NotEqual(u, http.StatusNoContent, (<-answers).Code)
+					u.requireResumed()
+				})
+			})
+		}
+	}
+}
+
+// An instance that dies can check nothing, so no two pieces may ever be under way.
+func TestS3GetsOnePieceAtATime(t *testing.T) {
+	type embedding struct{ *s3store.S3Store }
+	for name, c := range map[string]struct {
+		change func(*s3store.S3Store)
+		want   []int
+	}{
+		"defaults":          {func(*s3store.S3Store) {}, []int{48*kib + 1, 50 * kib, 50 * kib, 12*kib - 1}},
+		"parts of one size": {func(s *s3store.S3Store) { s.MinPartSize = 50 * kib }, []int{50 * kib, 50 * kib, 50 * kib, 10 * kib}},
+		"few parts":         {func(s *s3store.S3Store) { s.MaxMultipartParts = 2 }, []int{78*kib + 1, 80 * kib, 2*kib - 1}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				var underWay atomic.Int32
+				store := newS3Store(u, u.bucket, fine.each("write", func(c call) error {
+					defer underWay.Add(-1)
+					if underWay.Add(1) > 1 {
+						u.Error("two pieces are under way")
+					}
+					return delayed(time.Second)(c)
+				}))
+				c.change(&store)
+				tusd := u.instanceOn(u.locks.LockManager, func(c *handler.StoreComposer) { c.UseCore(embedding{&store}) })
+				u.send(tusd, u.patch(0, 3))
+				u.send(tusd, u.patch(3, 160))
+				u.requireFinished()
+				require.Equal(u, c.want, u.sizes)
+			})
+		})
+	}
+}
+
+func TestS3TakesRequestsOfAnySize(t *testing.T) {
+	for _, size := range []int{2, 5, 45, 46, 50, 52, 100, 160} {
+		for _, length := range [][]string{{"Upload-Length", "163840"}, {"Upload-Defer-Length", "1"}} {
+			t.Run(strconv.Itoa(size)+" KiB, "+length[0], func(t *testing.T) {
+				withS3Upload(t, func(u *s3Upload) {
+					u.create(length...)
+					tusd := u.instance(fine.each("write", delayed(time.Second)))
+					for from := 0; from < 160; from += size {
+						u.send(tusd, u.patch(from, min(from+size, 160)))
+					}
+					if length[0] == "Upload-Defer-Length" {
+						last := u.patch(160, 160)
+						last.Header.Set("Upload-Length", "163840")
+						u.send(tusd, last)
+					}
+					u.requireFinished()
+				})
+			})
+		}
+	}
+}
+
+// A pacedBody yields a KiB after each pause.
+type pacedBody struct {
+	io.Reader
+	pause time.Duration
+}
+
+func (b pacedBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p[:min(len(p), kib)])
+	time.Sleep(b.pause * time.Duration(n) / kib)
+	return n, err
+}
+
+func TestS3ClientSendsOnWhileAPartIsUnderWay(t *testing.T) {
+	for name, c := range map[string]struct {
+		inMemory string
+		files    int // of s3store, and of the adapter
+		seconds  int
+	}{
+		"with a disk": {"", 2, 160 + 30 + 40},
+		"without one": {"1", 0, 160 - 3 + 4*40},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("TUSD_S3STORE_TEMP_MEMORY", c.inMemory)
+			withS3Upload(t, func(u *s3Upload) {
+				store := newS3Store(u, u.bucket, fine.each("write", delayed(40*time.Second)))
+				start := time.Now()
+				answers := u.instanceOn(u.locks.LockManager, store.UseIn).inBackground(patch(u.url, "0", pacedBody{bytes.NewReader(u.file), time.Second}))
+				time.Sleep(time.Minute)
+				requireFiles(u.T, store.TemporaryDirectory, c.files)
+				require.Equal(u, http.StatusNoContent, (<-answers).Code)
+				require.Equal(u, time.Duration(c.seconds)*time.Second, time.Since(start))
+				requireFiles(u.T, store.TemporaryDirectory, 0)
+				u.requireFinished()
+			})
+		})
+	}
+}
+
+func requireFiles(t *testing.T, dir string, want int) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, "*"))
+	require.NoError(t, err)
+	require.Len(t, files, want)
+}
+
+func TestS3UploadIsDiscardedAfterAStrayWrite(t *testing.T) {
+	t.Run("by the request that has lost its lock", func(t *testing.T) {
+		log := adaptertest.DefaultTranscript(t)
+		withS3Upload(t, func(u *s3Upload) {
+			stale := u.instance(fine.at("write", 1, unstoppable(5*time.Second))).inBackground(u.patch(0, 2))
+			time.Sleep(time.Second)
+			u.loseLock()
+			u.send(u.healthy, u.patch(0, 8))
+			u.requireDiscarded(<-stale)
+		})
+		require.Contains(t, log.String(), "tusdlock: discarded an upload")
+	})
+	t.Run("without a lock if Redis is down", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			stale := u.instance(fine.at("write", 1, unstoppable(5*time.Second))).inBackground(u.patch(0, 2))
+			time.Sleep(time.Second)
+			u.loseLock()
+			u.send(u.healthy, u.patch(0, 8))
+			u.locks.CutOff(u.locks.LockManager)
+			u.requireDiscarded(<-stale)
+		})
+	})
+	for name, c := range map[string]struct {
+		to      int
+		network network
+	}{
+		"by its successor":             {8, fine},
+		"if the sum is the whole size": {158, fine},
+		"if a removal fails":           {8, fine.at("remove", 1, refused)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				var stray call
+				u.instance(fine.at("write", 1, func(c call) error { stray = c; return errS3 })).serve(u.patch(0, 2))
+				lastWrite := int32(c.to/50 + 1)
+				store := newS3Store(u, u.bucket, c.network.at("write", lastWrite, func(c call) error { return errors.Join(c.apply(), stray.apply()) }))
+				noDelete := func(c *handler.StoreComposer) { c.UseCore(store) }
+				u.requireDiscarded(u.instanceOn(u.locks.LockManager, noDelete).serve(u.patch(0, c.to)))
+			})
+		})
+	}
+}
+
+func TestS3CheckSparesAHealthyUpload(t *testing.T) {
+	for name, n := range map[string]func() network{
+		"a lookup fails": func() network { return fine.at("list", 2, refused) },
+		"a part shows late": func() network {
+			return fine.at("write", 1, func(c call) error { time.AfterFunc(time.Second, func() { _ = c.apply() }); return nil })
+		},
+		"the reply to the last write is lost": func() network { return fine.at("write", 4, replyLost) },
+		"a completion fails":                  func() network { return fine.at("complete", 1, refused) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				u.send(u.instance(n()), u.patch(0, 160))
+				u.requireFinished()
+			})
+		})
+	}
+	t.Run("no lookup works after the last write", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.send(u.healthy, u.patch(0, 150))
+			u.send(u.instance(fine.each("list", refused).at("list", 1, fine)), u.patch(150, 160))
+			u.requireFinished()
+		})
+	})
+	t.Run("no lookup works after another write", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			answer := u.instance(fine.each("list", refused).at("list", 1, fine)).serve(u.patch(0, 160))
+			require.Equal(u, http.StatusInternalServerError, answer.Code)
+			u.requireResumed()
+		})
+	})
+	t.Run("the lock is lost before anything is sent", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			body := pacedBody{bytes.NewReader(u.file[:kib]), 5 * time.Second}
+			stale := u.instance(fine).inBackground(patch(u.url, "0", body))
+			time.Sleep(time.Second)
+			u.loseLock()
+			u.send(u.healthy, u.patch(0, 8))
+			require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+			u.requireResumed()
+		})
+	})
+	t.Run("the lock is lost between two pieces", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			body := io.MultiReader(bytes.NewReader(u.file[:50*kib]), pacedBody{bytes.NewReader(u.file[50*kib:]), 5 * time.Second})
+			stale := u.instance(fine).inBackground(patch(u.url, "0", body))
+			time.Sleep(time.Second)
+			u.loseLock()
+			u.send(u.healthy, u.patch(50, 58))
+			require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+			u.requireResumed()
+		})
+	})
+}
+
+// s3store chooses at random whether it tries to send a piece after its context has ended, or drops it silently.
+func TestS3WriteAfterItsContextHasEndedFailsAndSparesTheUpload(t *testing.T) {
+	withS3Upload(t, func(u *s3Upload) {
+		var composer *handler.StoreComposer
+		u.instanceOn(u.locks.LockManager, func(c *handler.StoreComposer) { composer = c; newS3Store(u, u.bucket, fine).UseIn(c) })
+		ended, cancel := context.WithCancel(u.Context())
+		cancel()
+		for range 20 {
+			upload, err := composer.Core.GetUpload(u.Context(), path.Base(u.url))
+			require.NoError(u, err)
+			_, err = upload.GetInfo(u.Context())
+			require.NoError(u, err)
+			_, err = upload.WriteChunk(ended, 0, bytes.NewReader(u.file[:kib]))
+			require.Error(u, err)
+		}
+		u.requireResumed()
+	})
+}
+
+func TestS3CheckNeverRemovesAFinishedUpload(t *testing.T) {
+	// The successor's last write is under way when the stray write is found, and arrives before a removal would.
+	for name, after := range map[string]time.Duration{"the loss is known": 5 * time.Second, "the loss is not known yet": 100 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				stale := u.instance(fine.at("write", 1, unstoppable(after)).each("remove", delayed(30*time.Second))).inBackground(u.patch(0, 2))
+				time.Sleep(time.Millisecond)
+				u.loseLock()
+				u.send(u.healthy, u.patch(0, 150))
+				successor := u.instanceOn(u.locks.Another(), newS3Store(u, u.bucket, fine.each("write", delayed(after+5*time.Second))).UseIn)
+				successor.serve(u.patch(150, 160))
+				require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+				u.requireFinished()
+			})
+		})
+	}
+	t.Run("without a lock, while its completion is under way", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			stale := u.instance(fine.at("write", 1, hanging).at("list", 2, delayed(5*time.Second))).inBackground(u.patch(0, 2))
+			time.Sleep(time.Second)
+			u.locks.CutOff(u.locks.LockManager)
+			successor := u.instanceOn(u.locks.Another(), newS3Store(u, u.bucket, fine.each("complete", delayed(time.Minute))).UseIn)
+			u.send(successor, u.patch(0, 160))
+			require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+			u.requireFinished()
+		})
+	})
+}
+
+// Once all bytes are stored, tusd tells clients that the upload is complete, and lets no later request finish it.
+func TestS3UploadWithAllItsBytesIsFinishedOrDiscarded(t *testing.T) {
+	arrivesUnheard := func(c call) error { return errors.Join(c.apply(), hanging(c)) }
+	t.Run("the last write arrives although the lock is lost", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			answers := u.instance(fine.at("write", 4, arrivesUnheard)).inBackground(u.patch(0, 160))
+			time.Sleep(time.Second)
+			u.loseLock()
+			<-answers
+			u.requireFinished()
+		})
+	})
+	t.Run("the completion outlasts tusd's grace", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.instance(fine.each("complete", delayed(15*time.Second))).inBackground(u.patch(0, 160))
+			time.Sleep(time.Second)
+			u.requireResumed()
+		})
+	})
+	t.Run("the completion hangs", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			answers := u.instance(fine.each("complete", hanging)).inBackground(u.patch(0, 160))
+			time.Sleep(time.Second)
+			u.healthy.serve(request("HEAD", u.url, nil))
+			u.requireDiscarded(<-answers)
+		})
+	})
+	t.Run("S3 refuses the completion", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.requireDiscarded(u.instance(fine.each("complete", refused)).serve(u.patch(0, 160)))
+		})
+	})
+	t.Run("a stray write replaces a last part whose reply was lost", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.send(u.healthy, u.patch(0, 150))
+			var stray call
+			u.instance(fine.at("write", 1, func(c call) error { stray = c; return errS3 })).serve(u.patch(150, 156))
+			afterTheCheck := func(c call) error { return errors.Join(stray.apply(), c.apply()) }
+			u.requireDiscarded(u.instance(fine.at("write", 1, replyLost).at("list", 3, afterTheCheck)).serve(u.patch(150, 160)))
+		})
+	})
+	t.Run("the successor finishes it, and nobody else", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.send(u.healthy, u.patch(0, 150))
+			again := func(c call) error { u.Error("finished twice, so tusd's hooks run twice"); return direct(c) }
+			stale := u.instance(fine.at("write", 1, hanging).at("list", 2, delayed(time.Second)).each("complete", again)).inBackground(u.patch(150, 160))
+			time.Sleep(time.Second)
+			u.loseLock()
+			successor := u.instanceOn(u.locks.Another(), newS3Store(u, u.bucket, fine.each("complete", delayed(8*time.Second))).UseIn)
+			successor.serve(u.patch(150, 160))
+			<-stale
+			u.requireFinished()
+		})
+	})
+}
+
+func TestProgramsCompileNoAWSSDKForTheAdapter(t *testing.T) {
+	list := exec.Command("go", "list", "-deps", ".")
+	list.Stderr = os.Stderr
+	packages, err := list.Output()
+	require.NoError(t, err)
+	require.Contains(t, string(packages), "tusd/v2/pkg/handler")
+	require.NotContains(t, string(packages), "github.com/aws/")
+}
