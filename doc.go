@@ -15,7 +15,7 @@
 //
 // If the turn does not come in time, the error matches [ErrNotAcquired], and the function has not run. If the function
 // succeeds but Redis does not confirm the release, it matches [ErrNotReleased]. Do not repeat the work then. After
-// [ErrLost] alone, check whether the work was done before you repeat it.
+// [ErrLost], check whether the work was done before you repeat it.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. Run your work under [Lock.Context], or it goes on after the lock is lost. A release makes the next

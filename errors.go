@@ -32,7 +32,8 @@ var (
 	ErrNotHeld error = errNotHeld
 
 	// ErrLost means that a held lock ended without a release: its lease ran out, or somebody removed the key. If
-	// that happened before the caller was told of the lock, the error also matches [ErrNotAcquired], and no function has run.
+	// that happened before the caller was told of the lock, the error also matches [ErrNotAcquired], and the call has run no
+	// function. A function that has run may still return such an error, from a call of its own.
 	ErrLost error = errLost
 
 	// ErrReleased means that [Lock.Unlock] was called. [Lock.Err] returns it after a release, and [Lock.Wait] returns it

@@ -15,8 +15,8 @@ const (
 	// KeyspaceAuto subscribes to the events of keys that have waiters. The first time a caller waits for about 20 ms without
 	// a handover, the manager uses CONFIG SET to set the flags it needs ("Kgxe") on a server that has none, and logs that at
 	// level Info, to [slog.Default] if it has no logger. It leaves other flags alone, because whoever has set them would hear
-	// more events. If those lack some of "Kgxe", or CONFIG is forbidden, waiters check once a second, and the manager says so
-	// once to the logger of [WithLogger]. This is the default.
+	// more events. If those lack some of "Kgxe", or CONFIG is forbidden, waiters check at least once a second, and the manager
+	// says so once to the logger of [WithLogger]. This is the default.
 	KeyspaceAuto KeyspaceMode = iota
 
 	// KeyspaceRequired is like [KeyspaceAuto], but also adds the flags to those that a server has, if that loses none of

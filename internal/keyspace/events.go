@@ -17,7 +17,7 @@ import (
 type Events[L any] struct {
 	pubsub.Subscription
 	Watched map[string]L // by channel
-	On      bool         // events are known to be enabled: by the server's flags, or because one arrived
+	On      bool         // events are known to be enabled: by the server's flags, or by an event
 
 	settings Settings
 	client   redis.UniversalClient
@@ -35,8 +35,9 @@ func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.Use
 	e.Subscription.Init(settings.Base, opts, user)
 }
 
-// RecordEvent records that an event has arrived on the current connection.
-func (e *Events[L]) RecordEvent() { e.On = true }
+// RecordEvent records that an event has arrived on the current connection. Only one of the flag "g" shows that releases
+// are announced: a server may publish expiries alone.
+func (e *Events[L]) RecordEvent(event string) { e.On = e.On || event == "del" || event == "expire" }
 
 // Channel returns the channel of a key's events.
 func (e *Events[L]) Channel(key string) string { return protocol.KeyspaceChannel(e.db, key) }

@@ -116,7 +116,7 @@ func (e *events) OnMessage(channel, message string) {
 	if strings.HasPrefix(channel, protocol.GrantChannel) {
 		e.onGrantChannel(channel, message)
 	} else {
-		e.onKeyEvent(channel, keyspace.FreeingEvents[message])
+		e.onKeyEvent(channel, message)
 	}
 }
 
@@ -268,11 +268,11 @@ func (be *Backend) onLook(sl *slot, ln *line) {
 }
 
 // onKeyEvent handles a keyspace event. It is called without the mutex.
-func (e *events) onKeyEvent(channel string, frees bool) {
+func (e *events) onKeyEvent(channel, event string) {
 	e.s.backend.Mu.LockFirst()
 	defer e.s.backend.Mu.UnlockAndRun()
-	e.RecordEvent()
-	if frees {
+	e.RecordEvent(event)
+	if keyspace.FreeingEvents[event] {
 		e.recheck(channel)
 	} else {
 		e.countNoise(channel, time.Now())

@@ -7,7 +7,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/keyspace"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/protocol"
 )
@@ -30,7 +29,7 @@ func FuzzEvents(f *testing.F) {
 			m, l := newOfflineBackend(t, key)
 			m.watch(l.line)
 			for range times {
-				m.Servers[0].events.onKeyEvent(channel, keyspace.FreeingEvents[name])
+				m.Servers[0].events.onKeyEvent(channel, name)
 			}
 			own := channel == "__keyspace@0__:"+key && times > 0
 			frees := name == "expired" || name == "del" || name == "evicted" || name == "rename_from" || name == "move_from"

@@ -103,7 +103,7 @@ func (e *events) Opened(channel string) error {
 func (e *events) OnMessage(channel, event string) {
 	e.node.backend.Mu.LockFirst()
 	defer e.node.backend.Mu.UnlockAndRun()
-	e.RecordEvent()
+	e.RecordEvent(event)
 	if keyspace.FreeingEvents[event] {
 		e.node.backend.onKeyFreed(e, channel)
 	} else if event == "expire" {

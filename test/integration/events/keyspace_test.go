@@ -170,6 +170,22 @@ func TestForeignKeyspaceFlagsAreLeftAloneByDefault(t *testing.T) {
 	harness.RequireServedInOrder(t, waiters)
 }
 
+// The imitation has no CONFIG, and publishes only what the test does: as with the flags "Kx" or "K$", no deletions.
+func TestOtherEventsDoNotEndTheChecksForARelease(t *testing.T) {
+	for _, event := range []string{"expired", "set"} {
+		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+			require.NoError(t, b.Client.Set(ctx, "key", "foreign", time.Hour).Err())
+			l := b.Manager.Lock(ctx, "key", time.Hour)
+			time.Sleep(10 * time.Second)
+			require.Equal(t, 1, b.Server.Publish("__keyspace@0__:key", event))
+			time.Sleep(10 * time.Second)
+			b.Server.Del("key")
+			harness.RequireTakesAtMost(t, 1100*time.Millisecond, func() { require.NoError(t, l.Wait().Err) })
+			require.NoError(t, l.Unlock())
+		})
+	}
+}
+
 // A server may get other flags later, as by a restart or a failover.
 func TestRequiredKeyspaceFlagsAreAddedAgain(t *testing.T) {
 	harness.Parallel(t)
