@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"maps"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -40,12 +41,37 @@ func kindOfCredentials(r *http.Request) string {
 func credentialsDigest(r *http.Request, k key) string {
 	parts := []string{k.plain}
 	for _, name := range credentialHeaders {
-		parts = append(parts, digest(r.Header.Values(name)...))
+		values := r.Header.Values(name)
+		if name == "Cookie" {
+			values = normalCookies(values)
+		}
+		parts = append(parts, digest(values...))
 	}
 	if certificate := certificateOf(r); certificate != nil {
 		parts = append(parts, string(certificate.Raw))
 	}
 	return digest(parts...)
+}
+
+// normalCookies returns the cookies of the lines in one form: clients, proxies and HTTP/2 divide and order them as they
+// like. Cookies of one name keep their order, which decides the one that a server takes. Unlike [http.Request.Cookies],
+// it drops nothing that is malformed, since that may be a credential too.
+func normalCookies(lines []string) (cookies []string) {
+	for cookie := range strings.SplitSeq(strings.Join(lines, ";"), ";") {
+		switch cookie = strings.Trim(cookie, " \t"); {
+		case cookie == "":
+		case !strings.Contains(cookie, "=") || strings.Count(cookie, `"`)%2 != 0:
+			return lines // it may be a part of a value with a semicolon
+		default:
+			cookies = append(cookies, cookie)
+		}
+	}
+	nameOf := func(cookie string) string {
+		name, _, _ := strings.Cut(cookie, "=")
+		return strings.ToLower(strings.TrimSpace(name)) // some servers ignore the case
+	}
+	slices.SortStableFunc(cookies, func(a, b string) int { return strings.Compare(nameOf(a), nameOf(b)) })
+	return cookies
 }
 
 // shareable returns the answer as retries may get it. Guests without credentials all look alike, so a cookie would
@@ -58,6 +84,10 @@ func (x *exchange) shareable(a *answer) *answer {
 	shared.Head = a.Head.Clone()
 	maps.DeleteFunc(shared.Head, func(name string, _ []string) bool {
 		return strings.EqualFold(strings.TrimPrefix(name, http.TrailerPrefix), "Set-Cookie")
+	})
+	// Without the handler's cookies, nothing takes the place of those that outer middleware sets for the retry.
+	shared.Replaced = slices.DeleteFunc(slices.Clone(a.Replaced), func(name string) bool {
+		return len(a.Head[name]) > len(shared.Head[name])
 	})
 	return &shared
 }

@@ -170,3 +170,52 @@ func TestResponseOfAnEarlierReleaseIsReplayedWithoutItsCookie(t *testing.T) {
 	requireOrder(t, answer, 7, "tea")
 	require.Equal(t, []string{"session=own"}, answer.Header().Values("Set-Cookie"), "that of the outer middleware")
 }
+
+func TestCookiesAreComparedWhateverTheirForm(t *testing.T) {
+	for _, c := range []struct {
+		first, retry string // with a line break between the lines
+		same         bool
+	}{
+		{"a=1; b=2", "a=1;b=2", true},
+		{"a=1; b=2", "a=1\nb=2", true},
+		{"a=1; b=2", "b=2;\ta=1;", true},
+		{`a="1"; b=2; a=3`, `b=2; a="1"; a=3`, true},
+		{"a=1; b=2", "a=2; b=1", false},
+		{"a=1; b=2", "a=1b=2", false},
+		{"a=1", "A=1", false},
+		{"a=1", `a="1"`, false},
+		{"a=1; a=2", "a=2; a=1", false}, // a server takes the first, or the last
+		{"a=1; A =2", "A =2; a=1", false},
+		{"x; y", "y; x", false},
+		{`a="1;b=2;c=3;d=4"`, `a="1;c=3;b=2;d=4"`, false}, // one cookie, to some servers
+	} {
+		t.Run(c.first+" and "+c.retry, func(t *testing.T) {
+			h := behind(t, forCaller(redislocktest.New(t), ""), &shop{status: http.StatusCreated})
+			withCookies := func(r *http.Request, lines string) { r.Header["Cookie"] = strings.Split(lines, "\n") }
+			requireOrder(t, sendAs(h, "key", c.first, withCookies), 1, "tea")
+			if retry := sendAs(h, "key", c.retry, withCookies); c.same {
+				requireOrder(t, retry, 1, "tea")
+			} else {
+				requireOtherCredentials(t, retry)
+			}
+		})
+	}
+}
+
+func TestReplayForAGuestKeepsTheOuterCookieUnlessTheHandlerDeletedIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		change       func(http.Header)
+		first, retry []string
+	}{
+		"replaced": {func(h http.Header) { h.Set("Set-Cookie", "cart=1") }, []string{"cart=1"}, []string{"session=fresh"}},
+		"deleted":  {func(h http.Header) { h.Del("Set-Cookie") }, nil, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := outer(behind(t, forCaller(redislocktest.New(t), ""), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				c.change(w.Header())
+			})))
+			require.Equal(t, c.first, send(h, "key", "tea", "Id", "old").Header().Values("Set-Cookie"))
+			require.Equal(t, c.retry, send(h, "key", "tea", "Id", "fresh").Header().Values("Set-Cookie"))
+		})
+	}
+}
