@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -141,6 +142,13 @@ func (r *recorder) Write(p []byte) (int, error) {
 	r.WriteHeader(http.StatusOK)
 	r.body = append(r.body, p...)
 	return len(p), nil
+}
+
+// isCut reports whether the body is shorter than its Content-Length. A 204 or 304 has no body, whatever it declares.
+// Nor has the response to a HEAD, which is never recorded.
+func (r *recorder) isCut() bool {
+	declared, err := strconv.ParseInt(r.sent.Get("Content-Length"), 10, 64)
+	return err == nil && int64(len(r.body)) < declared && r.status != http.StatusNoContent && r.status != http.StatusNotModified
 }
 
 // addTrailers adds the only headers that net/http lets a handler set after the status.

@@ -11,12 +11,9 @@ import (
 	"github.com/redislock/redislock"
 )
 
-// Messages for the log.
-const (
-	unknownOutcome = "idempotency: a handler wrote nothing after its context had ended, so its outcome is unknown " +
-		"and retries get status 500; make it write a status"
-	succeededUnlocked = "idempotency: a handler has succeeded without its lock, so a retry may have run beside it"
-)
+// unknownOutcome is a message for the log.
+const unknownOutcome = "idempotency: a handler wrote nothing after its context had ended, so its outcome is unknown " +
+	"and retries get status 500; make it write a status"
 
 // An exchange is a request with a key, and its response.
 type exchange struct {
@@ -90,7 +87,7 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	case finished:
 		x.warnIfDoubtful(a, whyEnded(request) != nil, recorded.hidden)
 	case finishedUnlocked:
-		x.log.add(lasting, slog.LevelWarn, succeededUnlocked, "method", x.r.Method, "pattern", x.r.Pattern, "cause", cause)
+		x.warn(topic{message: succeededUnlocked}, "cause", cause)
 		x.warnIfDoubtful(a, true, recorded.hidden)
 	case cutShort:
 		x.log.add(lasting, slog.LevelWarn, notStored, "cause", cause)
@@ -111,10 +108,14 @@ func (x *exchange) carryOut(k key, next http.Handler) {
 	if result.isStored() {
 		a.Form, a.Sender = x.form, x.sender
 		kept := x.shareable(a)
-		if err := x.keep(lasting, x.caller, k, kept); err != nil {
+		if result == finishedUnlocked {
+			x.keepUnlocked(lasting, k, kept)
+		} else if err := x.keep(lasting, x.caller, k, kept); err != nil {
 			handedOver = true
+			forget := x.remember(k, kept)
 			go func() {
 				defer release(lock)
+				defer forget()
 				x.keepTrying(lasting, k, kept, err)
 			}()
 		}
@@ -138,7 +139,7 @@ const (
 	finishedUnlocked                // it wrote a success, but no longer has its lock
 	invitesRetry                    // its response asks the client to send the request again
 	cutShort                        // it wrote an error, for which the end of its context may be to blame
-	unlocked                        // it no longer has its lock, and wrote no success
+	unlocked                        // it no longer has its lock, and wrote no whole success
 	silentAfterLoss                 // it has lost its lock, and wrote nothing that can be sent
 	unknown                         // it wrote nothing after the request's deadline or the server's stop
 	tooLarge                        // it flushed, and wrote more than maxFlushed
@@ -161,7 +162,7 @@ func outcomeOf(ctx, request context.Context, lock *redislock.Lock, a *answer, si
 		return tooLarge, nil
 	case !a.final():
 		return invitesRetry, nil
-	case notHeld != nil && (silent || a.Status >= http.StatusBadRequest || recorded.hidden != 0):
+	case notHeld != nil && (silent || a.Status >= http.StatusBadRequest || recorded.hidden != 0 || recorded.isCut()):
 		return unlocked, notHeld
 	case notHeld != nil:
 		return finishedUnlocked, notHeld
@@ -183,7 +184,11 @@ func (x *exchange) isRequestOf(a *answer) bool {
 
 // replay responds if an outcome is stored for the key, or if Redis cannot say whether one is.
 func (x *exchange) replay(k key) (answered bool) {
+	pending := x.recall(k) // first, or it could be stored and forgotten between the two looks
 	a, err := x.find(x.r.Context(), x.caller, k.sought())
+	if a == nil {
+		a = pending
+	}
 	switch {
 	case err != nil:
 		x.unavailable(err)

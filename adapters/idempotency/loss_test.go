@@ -2,13 +2,17 @@ package idempotency_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -138,4 +142,137 @@ func TestHandlerDoesNotBeginWithALostLock(t *testing.T) {
 		require.Contains(t, log.String(), "lock lost")
 		requireOrder(t, send(h, "key", "tea"), 1, "tea")
 	})
+}
+
+func TestSuccessWithoutALockDoesNotWaitForRedis(t *testing.T) {
+	for name, fail := range map[string]func(*redislocktest.Manager){
+		"dead":   func(m *redislocktest.Manager) { m.Down() },
+		"silent": func(m *redislocktest.Manager) { m.Slow(time.Hour) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, log := redislocktest.New(t), new(adaptertest.Transcript)
+				var finished time.Time
+				s := &shop{status: http.StatusCreated, work: func(ctx context.Context, order int32) {
+					if order == 1 {
+						fail(locks)
+						<-ctx.Done()
+						finished = time.Now()
+					}
+				}}
+				config := forCaller(locks, "ann")
+				config.Logger = log.Logger()
+				requireOrder(t, send(behind(t, config, s), "key", "tea"), 1, "tea")
+				waited, logged := time.Since(finished), log.String()
+
+				locks.Up()
+				locks.Slow(0)
+				time.Sleep(20 * time.Second)
+				require.LessOrEqual(t, waited, 250*time.Millisecond)
+				require.Contains(t, logged, notStoredYet, "the process may exit after the response")
+				requireOrder(t, send(behind(t, config, s), "key", "tea"), 1, "tea") // another instance
+			})
+		})
+	}
+}
+
+const notStoredYet = "was not stored at once"
+
+func TestSuccessWithoutALockIsStoredBeforeItIsSent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, answers, log := redislocktest.New(t), redislocktest.New(t), new(adaptertest.Transcript)
+		h := behind(t, idempotency.Config{Locks: locks.LockManager, Redis: answers.Client(), Caller: nobody, Logger: log.Logger()},
+			&shop{status: http.StatusCreated, work: func(ctx context.Context, _ int32) {
+				locks.Lose(lockKey(t, locks))
+				<-ctx.Done()
+				answers.Slow(50 * time.Millisecond)
+			}})
+		for i, key := range []string{"one", "two"} {
+			requireOrder(t, send(h, key, "tea"), i+1, "tea")
+			answers.Slow(0)
+			require.Len(t, storedAnswers(t, answers), i+1)
+		}
+		require.NotContains(t, log.String(), notStoredYet)
+		require.Equal(t, 1, strings.Count(log.String(), storedUnlocked), "once a minute")
+	})
+}
+
+func TestCutBodyIsNotStoredAfterTheLossOfTheLock(t *testing.T) {
+	for name, c := range map[string]struct {
+		status, runs int
+		body         string
+	}{
+		"cut":     {200, 2, "01234"},
+		"missing": {201, 2, ""},
+		"whole":   {200, 1, "0123456789"},
+		"204":     {204, 1, ""},
+		"304":     {304, 1, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, runs := redislocktest.New(t), 0
+				h := behind(t, forCaller(locks, "ann"), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					runs++
+					w.Header().Set("Content-Length", "10")
+					w.WriteHeader(c.status)
+					io.WriteString(w, c.body)
+					locks.Lose(lockKey(t, locks))
+					<-r.Context().Done()
+				}))
+				for range 2 {
+					require.Equal(t, c.status, send(h, "key", "tea").Code)
+				}
+				require.Equal(t, c.runs, runs)
+			})
+		})
+	}
+}
+
+// refuseSet makes a client fail to store, while it can still read.
+type refuseSet struct{ atomic.Bool }
+
+func (*refuseSet) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (*refuseSet) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return next
+}
+
+func (r *refuseSet) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		if r.Load() && cmd.Name() == "set" {
+			return errors.New("refused")
+		}
+		return next(ctx, cmd)
+	}
+}
+
+func TestRetryFindsAResponseThatItsInstanceHasYetToStore(t *testing.T) {
+	for name, lostEarly := range map[string]bool{"lost while the handler runs": true, "lost afterwards": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, answers, refuse := redislocktest.New(t), redislocktest.New(t), new(refuseSet)
+				config := forCaller(locks, "")
+				config.Redis = answers.Client()
+				config.Redis.AddHook(refuse)
+				refuse.Store(true)
+				h := behind(t, config, &shop{status: http.StatusCreated, work: func(ctx context.Context, order int32) {
+					if order == 1 && lostEarly {
+						locks.Lose(lockKey(t, locks))
+						<-ctx.Done()
+					}
+				}})
+				defer time.Sleep(2 * time.Minute) // until all attempts have ended
+				requireOrder(t, send(h, "key", "tea"), 1, "tea")
+				if !lostEarly {
+					locks.Lose(lockKey(t, locks))
+				}
+				requireOrder(t, send(h, `"key"`, "tea"), 1, "tea")
+				requireOtherCredentials(t, send(h, "key", "tea", "Authorization", "Bearer bob"))
+				requireProblem(t, send(h, "key", "milk"), http.StatusUnprocessableEntity, "")
+
+				time.Sleep(2 * time.Minute) // the instance gives up, and forgets the response
+				refuse.Store(false)
+				requireOrder(t, send(h, "key", "tea"), 2, "tea")
+			})
+		})
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -71,6 +72,7 @@ type middleware struct {
 	Config
 	log      logQueue
 	warnings warningLimit
+	pending  sync.Map // by name, each *answer that is being stored in the background
 }
 
 // New returns a middleware for all handlers of requests that change something.
@@ -80,16 +82,18 @@ type middleware struct {
 // 425, 429, or 500 and above, or it is an error with Retry-After.
 //
 // A running request is completed even if its client disconnects, because that is when clients resend it. The handler's
-// context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. A status below 400 is
-// then still stored, and any other lets a retry run the handler again. If the handler writes nothing after one of the
-// first two, its outcome is unknown: the request and its retries get a 500 that says so, and the handler is not run
-// again. If it writes nothing after the loss of the lock alone, the request gets a 503, and a retry runs the handler again.
+// context ends at the request's deadline, with the server's BaseContext, and when the lock is lost. A status below 400,
+// except 307 and 308, is then still stored, and any other lets a retry run the handler again. If the handler writes
+// nothing after one of the first two, its outcome is unknown: the request and its retries get a 500 that says so, and
+// the handler is not run again. If it writes nothing after the loss of the lock alone, the request gets a 503, and a retry
+// runs the handler again. Without the lock, a success is not stored if an error status follows it, or if its body is
+// shorter than its Content-Length.
 //
 // Put [http.TimeoutHandler] outside the middleware. Inside, its 503 frees the key while the handler still runs, so a
 // retry can repeat the work.
 //
 // If Redis fails to store a response, the response is sent, and the middleware keeps the lock and tries again in the
-// background for a minute.
+// background for a minute. If the lock is already lost, the response waits at most 250 ms to be stored.
 //
 // A key is a quoted string, as the draft asks, or bare text: "a" and a are the same key. Services whose managers have
 // different prefixes share neither locks nor responses.

@@ -13,8 +13,15 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// notStored is a message for the log.
-const notStored = "idempotency: a response was not stored, so its request can be carried out again"
+// Messages for the log.
+const (
+	notStored    = "idempotency: a response was not stored, so its request can be carried out again"
+	notStoredYet = "idempotency: a response was not stored at once and has no lock, so its request can be carried out again " +
+		"until a later attempt succeeds; Shutdown does not wait for that"
+)
+
+// maxUnlockedWait is how long a response without a lock waits to be stored. The loss suggests that Redis is away.
+const maxUnlockedWait = 250 * time.Millisecond
 
 // getScript is GET as the master executes it. A client may send a plain GET to a replica, or answer it from its cache,
 // and so miss what the previous holder of the lock has just stored. It is sent in full, because EVALSHA needs SHA-1,
@@ -117,7 +124,42 @@ func (c *Config) keep(ctx context.Context, caller string, k key, a *answer) erro
 	return c.pastClosedConns(func() error { return c.Redis.SetNX(ctx, c.name(caller, k.plain), value, c.Lifetime).Err() })
 }
 
-// keepTrying stores an answer after keep has failed with err. It gives up after a minute.
+// keepUnlocked stores an answer whose lock is gone. After maxUnlockedWait it returns, and goes on in the background.
+func (x *exchange) keepUnlocked(ctx context.Context, k key, a *answer) {
+	forget, tried := x.remember(k, a), make(chan error, 1)
+	go func() {
+		defer forget()
+		err := x.keep(ctx, x.caller, k, a)
+		tried <- err
+		x.keepTrying(ctx, k, a, err)
+	}()
+	var err error
+	select {
+	case err = <-tried:
+	case <-time.After(maxUnlockedWait):
+		err = fmt.Errorf("no answer from Redis within %v", maxUnlockedWait)
+	}
+	if err != nil { // now, because the process may exit before keepTrying gives up
+		x.log.add(ctx, slog.LevelError, notStoredYet, "cause", err)
+	}
+}
+
+// remember lets this instance replay an answer while it tries to store it. After an outage the lock is gone, and a retry
+// can reach Redis before the next attempt does. As in Redis, the first answer stays.
+func (x *exchange) remember(k key, a *answer) (forget func()) {
+	name := x.name(x.caller, k.plain)
+	x.pending.LoadOrStore(name, a)
+	return func() { x.pending.CompareAndDelete(name, a) }
+}
+
+// recall returns the answer that this instance is trying to store for the key, or nil.
+func (x *exchange) recall(k key) *answer {
+	value, _ := x.pending.Load(x.name(x.caller, k.plain))
+	a, _ := value.(*answer)
+	return a
+}
+
+// keepTrying stores an answer if keep has failed with err. It gives up after a minute.
 func (x *exchange) keepTrying(ctx context.Context, k key, a *answer, err error) {
 	end := time.Now().Add(time.Minute)
 	for pause := 50 * time.Millisecond; err != nil; pause = min(2*pause, time.Second) {

@@ -21,6 +21,7 @@ const (
 		"write nothing and do not flush until the work is done"
 	largeResponse = "idempotency: a stored response is larger than 16 MiB, and such responses can fill Redis; " +
 		"respond with a link, or serve the route outside the middleware"
+	succeededUnlocked = "idempotency: a handler has succeeded without its lock, so a retry may have run beside it"
 )
 
 // largeBody is the size above which a stored body causes a warning.
