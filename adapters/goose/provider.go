@@ -45,10 +45,10 @@ func New(manager *redislock.LockManager, key string, opts ...redislock.LockOptio
 // NewProvider is like [goose.NewProvider]. It refuses another locker. In place of [goose.WithTableName] and
 // [goose.WithStore], use [Lock.NewProviderWithStore].
 //
-// If the lock is lost, the running migration is rolled back when it ends, no further one begins, and the provider returns
-// [redislock.ErrLost]. Call Up again to do what is left. A migration without a transaction is recorded instead, although
-// goose names it as the one that failed, so a second Down or UpByOne would take a further step. With
-// [goose.WithDisableVersioning], all migrations run before the loss is reported.
+// If the lock is lost, the running migration finishes and is recorded, no further one begins, and the provider returns
+// [redislock.ErrLost]. Call Up again to do what is left. goose names the recorded migration as the one that failed, as it
+// may if the context ends just then, so check the version before a second Down or UpByOne. A migration that fails returns
+// only its own error. With [goose.WithDisableVersioning], all migrations run before the loss is reported.
 //
 // A release that Redis does not confirm is no error: the lock then ends with its lease.
 func (l *Lock) NewProvider(dialect goose.Dialect, db *sql.DB, fsys fs.FS, opts ...goose.ProviderOption) (*goose.Provider, error) {

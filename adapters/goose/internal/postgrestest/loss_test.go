@@ -45,9 +45,9 @@ func (s *service) requireOnce() {
 	s.t.Helper()
 	var credits, versions string
 	require.NoError(s.t, s.db.QueryRow(`SELECT (SELECT array_agg(customer ORDER BY customer) FROM credits),
-		(SELECT array_agg(version_id ORDER BY id) FROM goose_db_version)`).Scan(&credits, &versions))
+		(SELECT array_agg(version_id ORDER BY id) FROM goose_db_version WHERE version_id > 0)`).Scan(&credits, &versions))
 	require.Equal(s.t, "{2,3}", credits)
-	require.Equal(s.t, "{0,1,2,3}", versions)
+	require.Equal(s.t, "{1,2,3}", versions)
 }
 
 func TestRivalRepeatsNoMigrationAfterALoss(t *testing.T) {
@@ -60,10 +60,14 @@ func TestRivalRepeatsNoMigrationAfterALoss(t *testing.T) {
 }
 
 func TestLoneInstanceFinishesAfterALoss(t *testing.T) {
-	for name, kind := range map[string]string{"in a transaction": inTx, "without": withoutTx} {
+	for name, text := range map[string]string{
+		"in a transaction":    inTx + gated,
+		"without":             withoutTx + gated,
+		"that commits itself": inTx + gated + "COMMIT;\nCREATE INDEX CONCURRENTLY ON credits (customer);\nBEGIN;\n",
+	} {
 		t.Run(name, func(t *testing.T) {
 			s := newService(t)
-			s.write("2_fill.sql", kind+gated)
+			s.write("2_fill.sql", text)
 			s.write("3_next.sql", next)
 			lone := s.startAndLose(s.url, 1)[0]
 			require.NoError(t, lone.Wait())
@@ -73,25 +77,35 @@ func TestLoneInstanceFinishesAfterALoss(t *testing.T) {
 	}
 }
 
-// A deferred trigger stalls the commit, so the lock is lost after Redis has confirmed it.
-func TestTransactionThatStallsInItsCommitIsNotRepeated(t *testing.T) {
-	for _, isolation := range []string{"read committed", "repeatable read"} {
-		t.Run(isolation, func(t *testing.T) {
+func TestFailedMigrationIsNotRepeatedAfterALoss(t *testing.T) {
+	s := newService(t)
+	s.write("2_fill.sql", withoutTx+gated+"SELECT 1/0;\n")
+	require.ErrorContains(t, s.startAndLose(s.url, 1)[0].Wait(), "division by zero")
+	var credits int
+	require.NoError(t, s.db.QueryRow("SELECT count(*) FROM credits").Scan(&credits))
+	require.Equal(t, 1, credits)
+}
+
+// A deferred trigger stalls the commit, and the lock is lost then.
+func TestNothingIsRepeatedAfterALossDuringTheCommit(t *testing.T) {
+	for name, c := range map[string]struct{ isolation, first string }{
+		"read committed":  {isolation: "read committed"},
+		"repeatable read": {isolation: "repeatable read"},
+		"serializable":    {isolation: "serializable"},
+		"no version 0":    {isolation: "read committed", first: "DELETE FROM goose_db_version WHERE version_id = 0;\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
 			s := newService(t)
-			_, err := s.db.Exec(`ALTER ROLE postgres SET default_transaction_isolation = '` + isolation + `';
+			_, err := s.db.Exec(`ALTER ROLE postgres SET default_transaction_isolation = '` + c.isolation + `';
 				CREATE FUNCTION stall() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END'`)
 			require.NoError(t, err)
-			s.write("1_credits.sql", inTx+"CREATE TABLE credits (customer int);\n"+
+			s.write("1_credits.sql", inTx+c.first+"CREATE TABLE credits (customer int);\n"+
 				"CREATE CONSTRAINT TRIGGER stall AFTER INSERT ON credits INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION stall();\n")
 			s.write("2_fill.sql", inTx+"INSERT INTO credits VALUES (2);\n")
-			s.write("3_next.sql", inTx+"INSERT INTO credits VALUES (3);\n")
+			s.write("3_next.sql", next)
 			runs := s.startAndLose(s.url, 2)
-			require.NoError(t, runs[0].Wait())
-			if err := runs[1].Wait(); isolation == "read committed" {
-				require.NoError(t, err)
-			} else {
-				require.ErrorContains(t, err, "could not serialize")
-			}
+			require.NoError(t, errors.Join(runs[0].Wait(), runs[1].Wait()))
+			require.Contains(t, redistest.Output(runs[0]), "version:2", "it stopped at the loss")
 			s.requireOnce()
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pressly/goose/v3"
+	"github.com/pressly/goose/v3/database"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -34,6 +35,11 @@ type series struct {
 
 func newSeries(t *testing.T, locks *redislock.LockManager, n int64, inTx bool) *series {
 	t.Helper()
+	return newSeriesAs(t, goose.DialectSQLite3, locks, n, inTx)
+}
+
+func newSeriesAs(t *testing.T, dialect goose.Dialect, locks *redislock.LockManager, n int64, inTx bool, opts ...goose.ProviderOption) *series {
+	t.Helper()
 	s := &series{db: open(t)}
 	_, err := s.db.Exec("CREATE TABLE effects (n)")
 	require.NoError(t, err)
@@ -54,7 +60,9 @@ func newSeries(t *testing.T, locks *redislock.LockManager, n int64, inTx bool) *
 	for i := range n {
 		migrations = append(migrations, goose.NewGoMigration(i+1, step, step))
 	}
-	s.Provider, err = gooselock.New(locks, key).NewProvider(goose.DialectSQLite3, s.db, nil, goose.WithGoMigrations(migrations...))
+	store, err := database.NewStore(goose.DialectSQLite3, goose.DefaultTablename)
+	require.NoError(t, err)
+	s.Provider, err = gooselock.New(locks, key).NewProviderWithStore(dialect, store, s.db, nil, append(opts, goose.WithGoMigrations(migrations...))...)
 	require.NoError(t, err)
 	return s
 }
@@ -70,18 +78,23 @@ func TestLossEndsTheMigrations(t *testing.T) {
 	for name, c := range map[string]struct {
 		inTx, down bool
 		delay      time.Duration
-		kept       int
+		custom     bool
 	}{
 		"up":                        {inTx: true},
-		"up without transactions":   {kept: 1},
+		"up without transactions":   {},
 		"down":                      {inTx: true, down: true},
-		"down without transactions": {down: true, kept: 1},
+		"down without transactions": {down: true},
+		"with a custom dialect":     {inTx: true, custom: true},
 		"on a slow Redis":           {inTx: true, delay: time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				locks := redislocktest.New(t)
-				s := newSeries(t, locks.LockManager, 2, c.inTx)
+				dialect := goose.DialectSQLite3
+				if c.custom {
+					dialect = goose.DialectCustom
+				}
+				s := newSeriesAs(t, dialect, locks.LockManager, 2, c.inTx)
 				migrate, before := s.Up, 0
 				if c.down {
 					require.NoError(t, <-up(t.Context(), s.Provider))
@@ -94,15 +107,24 @@ func TestLossEndsTheMigrations(t *testing.T) {
 				_, err := migrate(t.Context())
 				require.ErrorIs(t, err, redislock.ErrLost)
 				require.Equal(t, before+1, s.begun)
-				require.Equal(t, before+c.kept, s.effects(t))
+				require.Equal(t, before+1, s.effects(t))
 
 				locks.Slow(0)
 				_, err = migrate(t.Context())
 				require.NoError(t, err)
+				require.Equal(t, before+2, s.begun)
 				require.Equal(t, before+2, s.effects(t))
 			})
 		})
 	}
+}
+
+func TestLossIsReportedAtTheEndWithoutVersioning(t *testing.T) {
+	locks := redislocktest.New(t)
+	s := newSeriesAs(t, goose.DialectSQLite3, locks.LockManager, 2, true, goose.WithDisableVersioning(true))
+	s.once = func() { locks.Lose(key) }
+	require.ErrorIs(t, <-up(t.Context(), s.Provider), redislock.ErrLost)
+	require.Equal(t, 2, s.effects(t))
 }
 
 func TestManyMigrationsFinishWithinTheLeaseWhileRedisIsSilent(t *testing.T) {
