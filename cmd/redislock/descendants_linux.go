@@ -50,6 +50,15 @@ func trackDescendants(command, guard int) *descendants {
 	return d
 }
 
+// nameAtExit waits until a child has exited, without reaping it, and returns the name of the last program that it ran.
+func nameAtExit(child int) string {
+	for err := error(unix.EINTR); errors.Is(err, unix.EINTR); {
+		err = unix.Waitid(unix.P_PID, child, new(unix.Siginfo), unix.WEXITED|unix.WNOWAIT, nil)
+	}
+	p, _ := readProc(child)
+	return p.name
+}
+
 // list returns the command and its descendants. One that has exited is listed a last time, since it may have started
 // another while the list was made.
 func (d *descendants) list() (all []descendant) {

@@ -286,3 +286,14 @@ func TestAStepThatIsTerminatedIsNamedWithoutItsArguments(t *testing.T) {
 		require.NotContains(t, p.errOut.String(), "sleep 12345")
 	}
 }
+
+// As the leader of a process group, setsid forks, and exits with 0 at once.
+func TestTheJobOfACommandThatIsSetsidIsAStep(t *testing.T) {
+	s, _, _ := serve(t)
+	for _, before := range []string{"", "env"} {
+		p := s.script(t, `exec $REDISLOCK run key -- `+before+` setsid sh -c 'sleep 1; echo finished'`)
+		require.Equal(t, "finished\n", p.output(0), before)
+		require.Empty(t, p.errOut.String())
+	}
+	s.output(t, codeUnfinished, "run", "--grace", "300ms", "key", "-c", "exec setsid sleep 100")
+}

@@ -14,6 +14,8 @@ func commandAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setp
 
 func trackDescendants(_, _ int) *descendants { return &descendants{} }
 
+func nameAtExit(int) string { return "" }
+
 func (*descendants) list() []descendant { return nil }
 
 func (*descendants) killGroups() {}

@@ -24,8 +24,13 @@ type group struct {
 	deadline    time.Time // when the guard kills the processes
 	singleChild bool      // signals are forwarded to the command alone
 
+	// wasSetsid is set before exited is closed. As the leader of a process group, setsid(1) forks, so the job itself
+	// looks like a daemon.
+	wasSetsid bool
+
 	terminated   atomic.Bool // the process group was sent SIGTERM
-	interrupted  atomic.Bool // after a signal, what the command leaves behind is not waited for
+	ending       atomic.Bool // end was called
+	interrupted  atomic.Bool // a signal has ended the wait for what the command has left behind
 	missedSIGINT atomic.Bool // SIGINT came after the command had exited
 
 	stopSignal atomic.Int32 // the last signal that asked the job to end, as opposed to reload; 0 if none
@@ -67,6 +72,7 @@ func startGroup(argv, env []string, guard *watchman, deadline time.Time, warn fu
 	g := &group{id: cmd.Process.Pid, cmd: cmd, exited: make(chan struct{}), deadline: deadline}
 	g.family = trackDescendants(g.id, guard.cmd.Process.Pid)
 	go func() { // returns when the command exits, which g.end ensures
+		g.wasSetsid = nameAtExit(g.id) == "setsid"
 		_ = cmd.Wait() // the outcome is in cmd.ProcessState
 		close(g.exited)
 	}()
@@ -140,6 +146,7 @@ const pollGroupEvery = 10 * time.Millisecond
 // end terminates all processes with SIGTERM and, after grace, SIGKILL. An error explains why some may be left, for
 // example because they belong to another user.
 func (g *group) end(grace time.Duration) (err error) {
+	g.ending.Store(true)
 	defer g.family.close()
 	defer g.console.close()
 	g.console.dismiss(g.hasExited())

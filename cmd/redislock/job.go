@@ -48,7 +48,7 @@ func (j *job) flags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.SetInterspersed(false) // see parse
 	durationVar(flags, &j.ttl, "ttl", "", defaultTTL, "how long the key stays taken if this machine dies, unless a minimum hold lasts longer; renewed every third of this time")
-	durationVar(flags, &j.grace, "grace", "", 0, "the time from SIGTERM to SIGKILL, and for what a successful command leaves behind to end by itself; at most a third of the TTL (default 500ms, or that third if it is less; 10s for what is left behind, except daemons)")
+	durationVar(flags, &j.grace, "grace", "", 0, "the time from SIGTERM to SIGKILL, and for what a successful command leaves behind to end by itself; at most a third of the TTL (default 500ms, or that third if it is less; 10s for what is left behind, except daemons and after a stop signal)")
 	flags.BoolVar(&j.singleChild, "single-child", false, "forward signals only to the command, not to its process group; a lost lock still ends all its processes")
 	flags.StringVarP(&j.script, "command", "c", "", "run this text with sh -c, in place of COMMAND")
 	flags.StringVar(&j.events, "keyspace-events", "auto", "auto: switch the server's keyspace events on when waiting, if it has none; passive: use them if they are on, and change no configuration; off")

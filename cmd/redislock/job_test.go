@@ -3,6 +3,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -114,6 +115,22 @@ func TestALockThatWasLostAtOnceIsNoConflict(t *testing.T) {
 
 	withE0 := &claim{conflict: 0}
 	require.Equal(t, &exit{code: codeLost, err: err}, failure(withE0.notAcquired(t.Context(), m, "key", replication{}, err)))
+}
+
+// The error imitates that of a try whose grant came too late, and has not been released yet.
+func TestATrysOwnGrantIsNoConflict(t *testing.T) {
+	_, _, client := serve(t)
+	m, err := redislock.NewLockManager(client)
+	require.NoError(t, err)
+	defer m.Close()
+	_, err = m.TryLock(t.Context(), "key", time.Hour)
+	require.NoError(t, err)
+	late := fmt.Errorf("%w: the lease had run out when the grant arrived", redislock.ErrNotAcquired)
+
+	withE0 := &claim{try: true, conflict: 0}
+	e, _ := as[*exit](failure(withE0.notAcquired(t.Context(), m, "key", replication{}, late)))
+	require.Contains(t, []int{codeNotAcquired, codeUnreachable}, e.code, "the latter if Redis takes a second to answer")
+	require.False(t, e.usual, "--quiet does not hide it")
 }
 
 func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {

@@ -14,13 +14,29 @@ import (
 
 // errLeftovers means that the command has succeeded, although its work may be incomplete.
 var errLeftovers = errors.New("the command left processes behind, which were terminated: " +
-	"make it wait for them or end them, or give them a longer --grace")
+	"make it wait for them or end them, or give them a longer --grace and a --ttl of at least three times that")
 
 // errUnwatched means that the guard's deadline passed before this process could look for leftovers.
 var errUnwatched = errors.New("the lease ran out before redislock saw the command succeed, so the watchdog has killed whatever it had left running")
 
+// shortestWait lets a process exit that is about to, such as a tee at the end of its input, however short the grace period is.
+const shortestWait = 250 * time.Millisecond
+
+// patience returns how long the leftovers may take in all. A stop must end before a service manager kills this process.
+func (j *job) patience(g *group) time.Duration {
+	limit := j.finish
+	switch {
+	case g.stopSignal.Load() == 0:
+	case g.singleChild:
+		limit = j.grace
+	default: // the process group has had the signal, and a whole grace period follows
+		limit = min(j.grace, defaultGrace)
+	}
+	return max(limit, shortestWait)
+}
+
 // awaitLeftovers lets the processes that a successful command has left behind end by themselves. A step may have the last
-// of its output, as in dump > >(xz > file), and gets j.finish. A daemon, which has a session of its own, gets only a grace
+// of its output, as in dump > >(xz > file), and gets j.patience. A daemon, which has a session of its own, gets only a grace
 // period. That begins after the steps, which may need the daemon.
 //
 // If their time was cut short, it returns how to exit, and whether the lock is lost. The code is 0 only if no step was left.
@@ -38,8 +54,8 @@ func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost bool, cutShor
 		return true, &exit{code: codeLost, err: errUnwatched}
 	}
 	const atLoss = "when the lock was lost, or about to be"
-	for end, lastStep := time.Now().Add(j.finish), time.Now(); !gone; {
-		time.Sleep(min(pollGroupEvery, time.Until(end)))
+	for began, lastStep := time.Now(), time.Now(); !gone; {
+		time.Sleep(pollGroupEvery)
 		before := steps
 		if gone, steps = g.leftovers(); len(steps) > 0 {
 			lastStep = time.Now()
@@ -51,11 +67,11 @@ func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost bool, cutShor
 			}
 			return true, unfinished(steps, atLoss, &exit{code: codeLost})
 		case gone:
-		case g.interrupted.Load() || !time.Now().Before(end) || len(steps) == 0 && time.Since(lastStep) >= j.grace:
+		case g.interrupted.Load() || time.Since(began) >= j.patience(g) || len(steps) == 0 && time.Since(lastStep) >= max(j.grace, shortestWait):
 			if sig := syscall.Signal(g.stopSignal.Load()); sig != 0 {
 				return false, unfinished(steps, "when redislock was told to end", endedBy(sig))
 			}
-			return false, unfinished(steps, fmt.Sprint("after ", j.finish), &exit{code: codeUnfinished})
+			return false, unfinished(steps, fmt.Sprint("after ", j.patience(g)), &exit{code: codeUnfinished})
 		case time.Until(lock.ValidUntil()) <= j.grace+j.grace/2:
 			// A renewal is overdue. Any later, SIGKILL would race with the end of the lease, and so would the release.
 			return false, unfinished(steps, atLoss, &exit{code: codeLost})
@@ -82,7 +98,7 @@ func (g *group) leftovers() (gone bool, steps []string) {
 	listed := false
 	for _, p := range g.family.list() {
 		listed = listed || p.group == g.id
-		if !p.daemon && !p.zombie {
+		if (!p.daemon || g.wasSetsid) && !p.zombie {
 			steps = append(steps, fmt.Sprintf("%s (pid %d)", p.name, p.id))
 		}
 	}

@@ -63,7 +63,7 @@ func TestAStepThatIsTerminatedFailsTheJob(t *testing.T) {
 	s, _, client := serve(t)
 	lines := map[string]string{
 		"run": "10s", "try -E 0": "10s", "lead": "10s", "run --min-hold 1ms": "10s", "--json run": "10s",
-		"run --grace 0": "0s", "lead --grace 50ms": "50ms",
+		"run --grace 0": "250ms", "lead --grace 50ms": "250ms", "run --grace 300ms": "300ms",
 	}
 	started := make(map[string]*process)
 	for line := range lines {
@@ -72,6 +72,7 @@ func TestAStepThatIsTerminatedFailsTheJob(t *testing.T) {
 	for line, p := range started {
 		p.output(codeUnfinished)
 		require.Contains(t, p.errOut.String(), errLeftovers.Error()+". Still running after "+lines[line], line)
+		require.Contains(t, p.errOut.String(), "--ttl", "which limits --grace")
 		require.True(t, free(t, client, "key for "+line))
 	}
 }
@@ -123,6 +124,47 @@ func TestAStepThatOutlastsASignalledDaemonDoesNotFailItsStop(t *testing.T) {
 		p.code()
 		require.Equal(t, want, p.cmd.ProcessState.String())
 	}
+}
+
+// The step would finish within the 10 s that it gets without a signal.
+func TestAfterAStopSignalAStepGetsOnlyTheGracePeriod(t *testing.T) {
+	s, _, _ := serve(t)
+	p := s.start(t, "lead", "--single-child", "key", "-c", `trap 'exit 0' TERM; `+leaving(":", "sleep 9; echo finished")+` echo ready; wait`)
+	require.Equal(t, "ready", p.line())
+	p.signal(syscall.SIGTERM)
+	require.NotContains(t, p.output(codeSignal+int(syscall.SIGTERM)), "finished")
+}
+
+// The helper has had the signal, and outlasts the command by 50 ms. A busy machine may stretch that, so it has several tries.
+func TestAnOrderlyStopKeepsTheCommandsExitCode(t *testing.T) {
+	s, _, _ := serve(t)
+	const helper = `trap 'while kill -0 $$; do sleep 0.01; done; sleep 0.05; echo finished; exit' TERM; echo ready; while :; do sleep 0.05; done`
+	var p *process
+	for range 10 {
+		p = s.start(t, "run", "key", "-c", `trap 'exit 0' TERM; (`+helper+`) 2>/dev/null & wait`)
+		require.Equal(t, "ready", p.line())
+		if p.signal(syscall.SIGTERM); p.code() == 0 {
+			break
+		}
+	}
+	require.Equal(t, "finished\n", p.output(0))
+	require.Empty(t, p.errOut.String())
+}
+
+// If the second signal killed the step, that would seem to have finished its work.
+func TestASecondSignalEndsTheWaitAndIsNotForwarded(t *testing.T) {
+	cmd := exec.Command("true")
+	require.NoError(t, cmd.Run())
+	step := exec.Command("sleep", "100")
+	step.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	require.NoError(t, step.Start())
+	g := &group{id: step.Process.Pid, cmd: cmd, exited: make(chan struct{})}
+	close(g.exited)
+	g.terminated.Store(true)
+	g.forward(syscall.SIGTERM)
+	require.NoError(t, step.Process.Kill())
+	require.EqualError(t, step.Wait(), "signal: killed")
+	require.True(t, g.interrupted.Load())
 }
 
 func TestALossEndsTheWaitForLeftovers(t *testing.T) {

@@ -112,7 +112,7 @@ The exit code is the command's own, or one of these:
     70        the command succeeded, but left a process that had to be terminated
     74        the output could not be written
     75        the key is taken (see run -E), or nobody could get it: the wait ended in a
-              pause of the restart guard, or a quorum's vote had no winner
+              pause of the restart guard, a quorum's vote had no winner, or the answer was late
     76        the lock was lost
     126, 127  the command cannot be run, or was not found`
 

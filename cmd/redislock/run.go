@@ -211,7 +211,7 @@ func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key s
 		switch info, silent := m.Inspect(ctx, key); {
 		case !taken && silent != nil:
 			return &exit{code: codeUnreachable, err: fmt.Errorf("%w: %w", err, reasonOf(silent))}
-		case !taken && info.Free:
+		case !taken: // a holder may be this call itself, whose grant came late or whose reply was lost
 			return err
 		case info.FreeIn > 0:
 			err = fmt.Errorf("%w; it is %s", err, nobody(info))

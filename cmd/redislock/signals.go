@@ -134,7 +134,7 @@ func (g *group) forward(sig syscall.Signal) {
 		g.stopSignal.Store(int32(sig))
 	}
 	switch {
-	case succeeded && !g.terminated.Load():
+	case succeeded && !g.ending.Load():
 		// Only leftovers would get it. If it killed them, they would seem to have finished their work.
 		if slices.Contains(ending, sig) {
 			g.interrupted.Store(true)
@@ -142,9 +142,6 @@ func (g *group) forward(sig syscall.Signal) {
 	case g.singleChild:
 		_ = g.cmd.Process.Signal(sig) // fails once the command has exited
 	default:
-		if sig == syscall.SIGINT || sig == syscall.SIGTERM {
-			g.interrupted.Store(true)
-		}
 		g.console.forwarding(sig)
 		_ = g.signal(sig)
 	}
