@@ -256,6 +256,28 @@ func TestAnEventThatWaitedForItsKeyHasTheTimeOfItsSending(t *testing.T) {
 	})
 }
 
+// The browser calls a reading stale if there is no newer one after a second and seven times its duration.
+func TestAReadingTellsWhenTheNextIsDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page, locks := observed(t)
+		for _, key := range []string{"order:1", "order:2"} { // the page reads their queues, too
+			locks.Hold(key, time.Hour)
+			defer locks.Lock(t.Context(), key, time.Hour).Unlock()
+		}
+		time.Sleep(10 * time.Second)
+		locks.Slow(500 * time.Millisecond)
+		defer locks.Slow(0)
+		b := openPage(t, page, "")
+		time.Sleep(time.Minute)
+		for range 600 {
+			time.Sleep(100 * time.Millisecond)
+			v := b.newest()
+			require.Equal(t, 2, v.Waiting)
+			require.Less(t, time.Since(time.UnixMilli(v.At)).Seconds()+v.Took, 1+7*v.Took)
+		}
+	})
+}
+
 func TestPlotsHaveNoGapsWithSparseSamples(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, locks := observed(t)

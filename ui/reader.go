@@ -108,6 +108,7 @@ func (p *Page) read(idle bool) {
 	p.reader.ended = now
 	if err == nil {
 		took := now.Sub(began)
+		r.At, r.Took = now, took // with the graph: browsers tell from these when the next reading is due
 		p.reader.due = later(p.reader.due, now.Add((readingShare-1)*min(took, p.reader.took)))
 		p.reader.took = took
 		p.reader.latest, p.reader.graph = r, g

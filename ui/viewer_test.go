@@ -21,6 +21,7 @@ import (
 // A view is what the tests read of an event.
 type view struct {
 	At, Now        int64
+	Took           float64 `json:"took_seconds"`
 	Failure        string
 	Locks, Waiting int
 	Found          int
