@@ -69,18 +69,21 @@ func (p *Page) serveBreak(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		err = o.carryOut(r.Context(), m)
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, redislock.ErrNotHeld):
+		http.Error(w, "This holder no longer has the lock.", http.StatusConflict)
+	case err != nil:
 		http.Error(w, messageOf(err), http.StatusConflict)
-		return
+	default:
+		w.WriteHeader(http.StatusNoContent)
 	}
-	w.WriteHeader(http.StatusNoContent)
 }
 
 // printable maps what people type or paste to what WithReason accepts: any space to a plain one, and other characters
 // that are not printable, such as the joiner in an emoji, to nothing.
 func printable(r rune) rune {
 	switch {
-	case unicode.IsSpace(r):
+	case unicode.IsSpace(r), r == '\u200c': // the non-joiner is the half-space of Persian
 		return ' '
 	case !unicode.IsPrint(r):
 		return -1

@@ -48,14 +48,17 @@ function patchText(node, text) {
   return node;
 }
 
-// arrange makes nodes the children of an element, and moves none that are in order.
+// arrange makes nodes the children of an element, and moves none that are in order. A node that is moved loses its
+// selection, so the others go around a selected one.
 function arrange(parent, nodes) {
   const wanted = new Set(nodes);
   for (const node of [...parent.childNodes]) if (!wanted.has(node)) node.remove();
-  let next = parent.firstChild;
+  let next = parent.firstChild, range;
+  const isAhead = (node) => next?.compareDocumentPosition(node) & Node.DOCUMENT_POSITION_FOLLOWING;
+  const isSelected = (node) => (range ??= getSelection().rangeCount ? getSelection().getRangeAt(0) : new Range()).intersectsNode(node);
   for (const node of nodes) {
-    if (node === next) {
-      next = next.nextSibling;
+    if (node === next || (node.parentNode === parent && isSelected(node) && isAhead(node))) {
+      next = node.nextSibling;
       continue;
     }
     const focused = document.activeElement;
@@ -86,12 +89,15 @@ const plural = (n, noun) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
 // permitsHeld returns how many permits are in use. Only the first 100 holders are known.
 const permitsHeld = (lock) => `${lock.holders.length >= 100 ? "≥ " : ""}${count(lock.holders.reduce((sum, h) => sum + h.weight, 0))}`;
 
+// holdersOf returns the holders in an order that lasts. The server's changes whenever one of them renews its lease.
+const holdersOf = (lock) => lock.holders.toSorted((a, b) => (a.id < b.id ? -1 : 1));
+
 // keyButton returns a button that shows a key in one line. If there is no room, the middle is left out: keys tend to
 // differ at their end, where a shortened key also has its digest.
 function keyButton(key, onclick) {
   const letters = [...key], tail = letters.length > 24 ? letters.splice(-12) : [];
   return make("button", { type: "button", className: "key", title: key, ariaLabel: key, onclick },
-    make("span", {}, letters.join("")), make("span", {}, tail.join("")));
+    make("span", { className: letters.length > 52 ? "long" : "" }, letters.join("")), make("span", {}, tail.join("")));
 }
 
 // name returns what people call a party, without what stands beside it.
@@ -195,15 +201,16 @@ $("pause").onclick = () => pause(!paused);
 
 // ---- How old the data is. The browser tells that by its own clock, since a frozen Redis causes no event.
 
-// The reading that is shown: when it began, by the server's clock (at) and by the browser's (here), and how many
-// seconds it took.
+// The reading that is shown: when it began, by the server's clock (at) and by the browser's (here), how many seconds
+// it took, and how many are usual. As for the server, a single slow reading does not count: Redis may have frozen in it.
 let reading;
 const recent = 3; // seconds
 
 function noteReading(v) {
   const at = v.at - 1000 * v.took_seconds, here = Date.now() - (v.now - at);
   // An event that was long on its way must not make a reading younger.
-  reading = { at, here: at === reading?.at ? Math.min(here, reading.here) : here, took: v.took_seconds };
+  if (at === reading?.at) reading.here = Math.min(here, reading.here);
+  else reading = { at, here, took: v.took_seconds, usual: Math.min(v.took_seconds, reading?.took ?? Infinity) };
 }
 
 function stateAt(age) {
@@ -213,13 +220,14 @@ function stateAt(age) {
   if (!reading) return ["", last ? "reading" : "connecting"];
   if (age < recent) return ["live", "live"];
   // The server rests four times as long as a reading takes, so the next one ends six times that after this one began.
-  return age < 1 + 7 * reading.took ? ["", "waiting for the next reading"] : ["stale", "stale"];
+  return age < 1 + 7 * reading.usual ? ["resting", "waiting for the next reading"] : ["stale", "stale"];
 }
 
 function showState() {
   const age = reading && (Date.now() - reading.here) / 1000, [kind, text] = stateAt(age);
   $("state").className = kind;
   patch($("state"), text);
+  patch($("spoken"), kind === "live" || kind === "resting" ? "updating" : text); // on a large Redis, those two take turns
   if (!reading) return;
   patch($("age"), `as of ${clock(reading.at)}${age >= recent ? `, ${span(age)} ago` : ""}`);
   for (const plot of Object.values(plots)) plot.asOf(age < recent ? "" : clock(plot === plots.own ? last.now : reading.at));
@@ -310,7 +318,7 @@ function newRow(key) {
 
 function fill(row, lock, most) {
   const [holder, mode, held, lease, waiting] = row.cells;
-  const [first, ...others] = lock.holders;
+  const [first, ...others] = holdersOf(lock);
   const who = first ? name(first) : "nobody";
   const more = others.length ? ` and ${others.length}${lock.holders.length >= 100 ? "+" : ""} more` : "";
   const where = first && !more ? place(first) : "";
@@ -336,10 +344,9 @@ function fill(row, lock, most) {
 
 function showRows(v) {
   const locks = v.rows ?? [], most = Math.max(1, ...locks.map((l) => l.waiting));
-  // Under somebody's hand, or with text selected, rows stay where they are, unless others were asked for.
-  const selection = getSelection(), asked = `${wish.sort} ${wish.search}`;
-  const selected = !selection.isCollapsed && (body.contains(selection.anchorNode) || body.contains(selection.focusNode));
-  if (asked === rowsFor && (selected || (matchMedia("(hover: hover)").matches && body.matches(":hover")))) {
+  // Under somebody's hand, rows stay where they are, unless others were asked for.
+  const asked = `${wish.sort} ${wish.search}`;
+  if (asked === rowsFor && matchMedia("(hover: hover)").matches && body.matches(":hover")) {
     const order = new Map([...rows.keys()].map((key, i) => [key, i]));
     locks.sort((a, b) => (order.get(a.key) ?? Infinity) - (order.get(b.key) ?? Infinity) || 0);
   }
@@ -441,7 +448,7 @@ function showChosen(lock, canBreak) {
       const end = () => askToBreak(lock.key, lock.min_hold_id, `${lock.key}, in a minimum hold.`, `The minimum hold ends now.${next}`, "ended the minimum hold");
       parts.push(named(lock.min_hold_id, make("button", { type: "button", className: "grave", onclick: end }, "End the minimum hold…")));
     }
-    parts.push(make("ol", { ariaLabel: "Holders" }, ...lock.holders.map((p) => {
+    parts.push(make("ol", { ariaLabel: "Holders" }, ...holdersOf(lock).map((p) => {
       const li = make("li", {}, make("div", { className: "who" }, make("b", {}, name(p)),
         make("span", { className: "for" }, p.left_seconds === undefined ? "never expires" : `${span(p.left_seconds)} left`)), facts(p));
       if (canBreak && !p.foreign) { // Break cannot tell a foreign holder from its successor
@@ -554,6 +561,9 @@ function askToBreak(key, holder, what, effect, deed) {
   dialog.showModal();
 }
 $("keep").onclick = () => $("breaking").close();
+$("breaking").onclose = () => {
+  if (document.activeElement.matches("body, dialog *")) $("chosen").focus({ preventScroll: true }); // its button has gone
+};
 
 followAddress();
 if (wish.key) reveal();

@@ -23,9 +23,10 @@ export class Plot {
     this.title = title;
     this.mark = bound ? "≥ " : "";
     this.now = document.createElement("output");
+    this.now.ariaLive = "off"; // or each reading would be read out
     this.svg = shape("svg", { role: "img", "aria-label": title });
     const caption = document.createElement("figcaption");
-    caption.append(title, this.now);
+    caption.append(Object.assign(document.createElement("span"), { textContent: title }), this.now);
     this.figure = document.createElement("figure");
     this.figure.title = bound ?? "";
     this.figure.append(caption, this.svg);

@@ -105,13 +105,27 @@ func TestBreakDialogSpeaksToAnOperator(t *testing.T) {
 	s.submit("it hangs", token)
 	s.shows(failure, "not confirmed.*cannot be reached")
 	site.comeBack()
-	s.submit("it\u00a0hangs\u3000again\u200e", token)
+	s.submit("it\u00a0hangs\u3000yet\u200cagain\u200e", token)
 	s.shows(`document.querySelector("#chosen [role=status]")`, "^You broke the lock of billing")
 	<-reader.Done()
-	require.ErrorContains(t, reader.Err(), "it hangs again")
+	require.ErrorContains(t, reader.Err(), "it hangs yet again")
 	s.until(`document.querySelectorAll("#chosen .grave").length === 1 && ` + chosen + `.contains(document.activeElement)`)
 	s.accessible()
 	s.noComplaints()
+}
+
+func TestBreakOfAHolderThatHasGone(t *testing.T) {
+	s := newScene(t)
+	lock := s.hold("billing", "order:42")
+	s.do(chromedp.Navigate(s.url + "?key=order:42"))
+	s.opened("order:42")
+	s.text(`document.querySelector("#chosen .grave").focus(), document.activeElement.click(), ""`)
+	require.NoError(t, lock.Unlock())
+	s.shows(chosen, "Nobody holds it")
+	s.submit("it hangs", token)
+	s.shows(failure, "^This holder no longer has the lock")
+	s.click("#keep")
+	s.until("document.activeElement === " + chosen)
 }
 
 func TestAnUpdateLosesNoClick(t *testing.T) {

@@ -52,6 +52,7 @@ func TestStateFollowsTheAgeOfTheReading(t *testing.T) {
 	}, performance.now = () => 0, ""`)
 	s.click("#pause")
 	s.click("#pause")
+	s.do(chromedp.EmulateViewport(320, 568))
 	event := func(at, now int, took float64) {
 		s.text(fmt.Sprintf(`stream.onmessage({data: JSON.stringify({at: %d, now: %d, took_seconds: %v, locks: 0, waiting: 0, found: 0,
 			plots: {end: 0, step: 5000, waiting: [39], handovers: [0]}})}), ""`, at, now, took))
@@ -59,6 +60,7 @@ func TestStateFollowsTheAgeOfTheReading(t *testing.T) {
 	after := func(d time.Duration, wantState, wantAge, wantPlot string) {
 		t.Helper()
 		s.text(fmt.Sprintf(`time += %d, ""`, d.Milliseconds()))
+		s.text(`document.querySelector("#pause").click(), document.querySelector("#pause").click(), ""`) // shows the state now
 		s.shows(age, `^as of [\d:]+`+wantAge+"$")
 		require.Equal(t, wantState, s.text(state+".textContent"))
 		require.Regexp(t, wantPlot, s.text(plot+".textContent"))
@@ -75,10 +77,20 @@ func TestStateFollowsTheAgeOfTheReading(t *testing.T) {
 	after(20*time.Second, "stale", ", 28s ago", `39 at \d`)
 
 	// A large Redis, which takes 2 s to read, and is read every 10 s.
+	event(190_000, 190_000, 2)
 	event(200_000, 200_000, 2)
 	after(0, "live", "", "39 now")
+	const calm = `document.querySelector("#list").offsetTop + " " + document.querySelector("header [role=status]").textContent`
+	before := s.text(calm)
 	after(10*time.Second, "waiting for the next reading", ", 12s ago", `39 at \d`)
+	require.Equal(t, before, s.text(calm), "nothing moves, and nothing is read out")
 	after(3*time.Second, "stale", ", 15s ago", `39 at \d`)
+	require.Contains(t, s.text(calm), "stale")
+
+	// A fast Redis freezes in the middle of a reading, which gives up on the queues after 5 s.
+	event(300_000, 300_000, 0)
+	event(306_000, 306_000, 5)
+	after(0, "stale", ", 5.0s ago", `39 at \d`)
 	s.noComplaints()
 }
 

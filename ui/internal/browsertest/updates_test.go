@@ -94,19 +94,56 @@ func TestRowsThatChangeKeepScrollFocusAndSelection(t *testing.T) {
 	s.do(chromedp.Navigate(s.url))
 	s.until(`document.querySelectorAll("tbody tr").length === 90`)
 
-	// A row above goes, and the selected one would move to the top.
+	// A row above goes, and the selected one moves to the top.
 	s.text(`scrollTo(0, 900), getSelection().selectAllChildren(` + rowOf("order:0040") + `.querySelector(".holder")), ""`)
 	holder := s.text(selected)
 	require.Contains(t, holder, "billing")
 	require.NoError(t, locks[3].Unlock())
 	s.queue("order:0040", 1)
 	s.until("!" + rowOf("order:0003") + " && " + rowOf("order:0040") + `.textContent.endsWith("1")`)
+	require.Equal(t, "order:0040", s.text(firstKey+".textContent"))
 	require.Equal(t, "900 "+holder, s.text(`scrollY + " " + `+selected))
 
-	// Without the selection it does, and takes the focus along.
-	s.text(rowOf("order:0040") + `.querySelector(".key").focus({preventScroll: true}), getSelection().empty(), ""`)
-	s.shows(firstKey, "order:0040")
-	require.Equal(t, "900 true", s.text(`scrollY + " " + (document.activeElement === `+firstKey+`)`))
+	// Another row passes it, and takes the focus along. A figure that appears moves nothing.
+	s.text(rowOf("order:0050") + `.querySelector(".key").focus({preventScroll: true}), ""`)
+	s.queue("order:0050", 2)
+	s.shows(firstKey, "order:0050")
+	s.shows(`document.querySelector("#figures")`, "Longest hold")
+	require.Equal(t, "900 true "+holder, s.text(`[scrollY, document.activeElement === `+firstKey+`, `+selected+`].join(" ")`))
+	s.noComplaints()
+}
+
+func TestKeysThatComeAboveTheViewDoNotMoveIt(t *testing.T) {
+	s := newScene(t)
+	s.holdMany(90)
+	s.do(chromedp.Navigate(s.url + "?sort=key"))
+	s.until(rowOf("order:0040"))
+	s.text(rowOf("order:0040") + `.scrollIntoView({block: "center"}), ""`)
+	_, before := s.middleOf(rowOf("order:0040"))
+	s.hold("billing", "account:7")
+	s.until(rowOf("account:7"))
+	_, after := s.middleOf(rowOf("order:0040"))
+	require.InDelta(t, before, after, 1)
+}
+
+func TestReadersThatRenewKeepTheirPlaces(t *testing.T) {
+	s := newScene(t)
+	var readers []*redislock.Lock
+	for _, name := range []string{"billing", "shipping", "web"} {
+		reader := s.process(name).RLock(t.Context(), "catalog", time.Hour)
+		require.NoError(t, reader.Wait().Err)
+		readers = append(readers, reader)
+	}
+	s.do(chromedp.Navigate(s.url))
+	s.choose("catalog")
+	s.text(`getSelection().selectAllChildren(document.querySelector("#chosen li b")), ""`)
+	const names = `[...document.querySelectorAll("#chosen li b, td.holder")].map(e => e.textContent) + " " + ` + selected
+	before := s.text(names)
+	for i, reader := range readers[:2] { // Redis has them in the order in which their leases end
+		require.NoError(t, reader.Extend(t.Context(), time.Duration(3+i)*time.Hour))
+		s.shows(chosen, fmt.Sprintf(`%dh\d+m left`, 2+i))
+		require.Equal(t, before, s.text(names))
+	}
 	s.noComplaints()
 }
 
