@@ -1,4 +1,4 @@
-package tusdlock_test
+package s3test
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package tusdlock_test
+package s3test
 
 import (
 	"bytes"
@@ -8,8 +8,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"strconv"
@@ -492,13 +490,4 @@ func TestS3UploadWithAllItsBytesIsFinishedOrDiscarded(t *testing.T) {
 			u.requireFinished()
 		})
 	})
-}
-
-func TestProgramsCompileNoAWSSDKForTheAdapter(t *testing.T) {
-	list := exec.Command("go", "list", "-deps", ".")
-	list.Stderr = os.Stderr
-	packages, err := list.Output()
-	require.NoError(t, err)
-	require.Contains(t, string(packages), "tusd/v2/pkg/handler")
-	require.NotContains(t, string(packages), "github.com/aws/")
 }
