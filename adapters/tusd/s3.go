@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"time"
 
@@ -35,6 +36,8 @@ func (u *upload) writeParts(ctx context.Context, offset int64, src io.Reader) (w
 		return 0, err
 	}
 	u.wroteParts = true
+	defer func() { u.wroteNothing = written == 0 }()
+	src = patientBody{src}
 	ahead := &readAhead{body: src, dir: u.store.s3.tempDir}
 	defer ahead.close()
 	for room, later := u.store.s3.room(info.Size, offset); src != nil; room = later {
@@ -104,15 +107,24 @@ func (u *upload) check(ctx context.Context, explained func(offset int64) bool) (
 	return info.Offset, nil
 }
 
-// finishParts finishes an upload whose last piece this request has written, or else discards it: its offset would tell
-// the client that it is complete, or would count a stray piece. It needs no lock to be right, as S3 refuses parts that
-// have changed. It outlasts its request, whose time the last pieces may have used up.
+// finishParts finishes an upload whose last piece this request has written. If S3 refuses, it discards the upload: its
+// offset would tell the client that it is complete, or would count a stray piece. It needs no lock to be right, as S3
+// refuses parts that have changed. It outlasts its request, whose time the last pieces may have used up.
 func (u *upload) finishParts(request context.Context) error {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
 	defer cancel()
 	defer context.AfterFunc(request, func() { time.AfterFunc(finishWithin, cancel) })()
 
-	var locked bool
+	if u.wroteNothing { // tusd calls this even if the empty write has failed, and has taken the tail with it
+		var info handler.FileInfo
+		if err := persist(ctx, func() (err error) { _, info, err = u.lookUp(ctx); return err }); err != nil {
+			return err
+		}
+		if info.Offset < info.Size {
+			return handler.ErrUploadInterrupted
+		}
+	}
+	var locked, mayArrive bool
 	h := u.store.locker.holdOf(u.id)
 	lost := h != nil && h.Err() != nil
 	if lost { // a successor may have written the last piece too, and be finishing the upload
@@ -128,10 +140,12 @@ func (u *upload) finishParts(request context.Context) error {
 		case info.Offset != info.Size:
 			return errUnexplained
 		}
-		return u.Upload.FinishUpload(ctx)
+		err = u.Upload.FinishUpload(ctx)
+		mayArrive = mayArrive || outcomeUnknown(err)
+		return err
 	})
-	if err == nil {
-		return nil
+	if err == nil || mayArrive { // S3 goes on with a completion whose caller has left, and a removal would race it
+		return err
 	}
 	ctx, cancelDiscard := context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
 	defer cancelDiscard()
@@ -141,6 +155,17 @@ func (u *upload) finishParts(request context.Context) error {
 		defer unlock()
 	}
 	return u.discard(ctx, locked, err)
+}
+
+// outcomeUnknown reports whether S3 may carry out a request in spite of its error.
+func outcomeUnknown(err error) bool {
+	var response interface{ HTTPStatusCode() int } // of the AWS SDK, with 0 if there was none
+	if errors.As(err, &response) {
+		status := response.HTTPStatusCode()
+		return status != http.StatusBadRequest && status != http.StatusForbidden && status != http.StatusServiceUnavailable
+	}
+	return errors.Is(err, context.Canceled) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
+		errors.As(err, new(net.Error)) // which includes context.DeadlineExceeded
 }
 
 // exclude tries to keep other requests from the upload, which interrupts a successor. It asks Redis, because a request

@@ -70,6 +70,17 @@ func (p *piece) Read(buf []byte) (int, error) {
 	return n, err
 }
 
+// A patientBody does not count the wait for S3 against the client. tusd renews the connection's deadline after each read,
+// even an empty one, which does not touch the connection.
+type patientBody struct{ io.Reader }
+
+func (b patientBody) Read(buf []byte) (int, error) {
+	if _, err := b.Reader.Read(nil); err != nil {
+		return 0, err
+	}
+	return b.Reader.Read(buf)
+}
+
 // A readAhead goes on receiving a request's body while a piece is on its way to S3. It keeps those bytes in a temporary
 // file, as s3store would. Without a file it keeps one buffer, and the client waits.
 type readAhead struct {

@@ -34,6 +34,10 @@ func wrapStore(composer *handler.StoreComposer, locker *Locker) {
 		return
 	}
 	s := &store{inner: *composer, composer: composer, locker: locker, s3: s3SettingsOf(composer.Core)}
+	if s.s3.minPart < s.s3.preferredPart && s.s3.preferredPart < 2*s.s3.minPart {
+		slog.Warn("tusdlock: an interrupted upload to S3 can end with wrong bytes: make PreferredPartSize at least twice MinPartSize",
+			"PreferredPartSize", s.s3.preferredPart, "MinPartSize", s.s3.minPart)
+	}
 	composer.UseCore(s)
 	if composer.UsesTerminater {
 		composer.UseTerminater(s)
@@ -124,8 +128,9 @@ type upload struct {
 	store *store
 	id    string // of a new upload, empty until tusd has asked for it
 
-	inS3       bool // false until tusd has asked for the offset, as it does before a write
-	wroteParts bool
+	inS3         bool // false until tusd has asked for the offset, as it does before a write
+	wroteParts   bool
+	wroteNothing bool // writeParts has added no byte
 }
 
 func (u *upload) GetInfo(ctx context.Context) (handler.FileInfo, error) {

@@ -6,11 +6,14 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -455,17 +458,10 @@ func TestS3UploadWithAllItsBytesIsFinishedOrDiscarded(t *testing.T) {
 			u.requireResumed()
 		})
 	})
-	t.Run("the completion hangs", func(t *testing.T) {
-		withS3Upload(t, func(u *s3Upload) {
-			answers := u.instance(fine.each("complete", hanging)).inBackground(u.patch(0, 160))
-			time.Sleep(time.Second)
-			u.healthy.serve(request("HEAD", u.url, nil))
-			u.requireDiscarded(<-answers)
-		})
-	})
 	t.Run("S3 refuses the completion", func(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
-			u.requireDiscarded(u.instance(fine.each("complete", refused)).serve(u.patch(0, 160)))
+			invalid := func(call) error { return statusError(http.StatusBadRequest) }
+			u.requireDiscarded(u.instance(fine.each("complete", refused).at("complete", 1, invalid)).serve(u.patch(0, 160)))
 		})
 	})
 	t.Run("a stray write replaces a last part whose reply was lost", func(t *testing.T) {
@@ -490,4 +486,89 @@ func TestS3UploadWithAllItsBytesIsFinishedOrDiscarded(t *testing.T) {
 			u.requireFinished()
 		})
 	})
+}
+
+// A statusError imitates the AWS SDK's error for a response.
+type statusError int
+
+func (e statusError) Error() string       { return http.StatusText(int(e)) }
+func (e statusError) HTTPStatusCode() int { return int(e) }
+
+func TestS3CompletionWhoseOutcomeIsUnknownIsLeftToArrive(t *testing.T) {
+	for name, reply := range map[string]network{
+		"the context ends":       hanging,
+		"the client times out":   func(call) error { return context.DeadlineExceeded },
+		"the connection breaks":  func(call) error { return &net.OpError{Op: "read", Err: errors.New("reset")} },
+		"the reply is cut short": func(call) error { return io.ErrUnexpectedEOF },
+		"a gateway times out":    func(call) error { return statusError(http.StatusGatewayTimeout) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				var slow call
+				first := func(c call) error { slow = c; return reply(c) }
+				answers := u.instance(fine.each("complete", refused).at("complete", 1, first)).inBackground(u.patch(0, 160))
+				time.Sleep(time.Second)
+				u.healthy.serve(request("HEAD", u.url, nil))
+				answer := <-answers
+				require.Equal(u, http.StatusInternalServerError, answer.Code)
+				require.NotContains(u, answer.Body.String(), "ERR_UPLOAD_DISCARDED")
+				require.NoError(u, slow.apply())
+				u.requireFinished()
+			})
+		})
+	}
+}
+
+// The last request declares the length, and has no bytes. s3store then turns the tail into the last part.
+func TestS3UploadResumesAfterItsTailIsLostInAnEmptyRequest(t *testing.T) {
+	withS3Upload(t, func(u *s3Upload) {
+		u.file = u.file[:102*kib]
+		u.create("Upload-Defer-Length", "1")
+		u.send(u.healthy, u.patch(0, 102))
+		last := u.patch(102, 102)
+		last.Header.Set("Upload-Length", strconv.Itoa(len(u.file)))
+		require.Equal(u, http.StatusInternalServerError, u.instance(fine.at("write", 1, refused)).serve(last).Code)
+		u.requireResumed()
+	})
+}
+
+// A connection imitates that of HTTP/1, whose reads fail while the deadline is in the past.
+type connection struct {
+	*httptest.ResponseRecorder
+	body     io.Reader
+	deadline atomic.Pointer[time.Time]
+}
+
+func (c *connection) SetReadDeadline(t time.Time) error { c.deadline.Store(&t); return nil }
+
+func (c *connection) Read(p []byte) (int, error) {
+	if deadline := c.deadline.Load(); deadline != nil && time.Now().After(*deadline) {
+		return 0, os.ErrDeadlineExceeded
+	}
+	return c.body.Read(p)
+}
+
+func TestS3PartMayTakeLongerThanTheNetworkTimeout(t *testing.T) {
+	withS3Upload(t, func(u *s3Upload) {
+		conn := &connection{ResponseRecorder: httptest.NewRecorder(), body: bytes.NewReader(u.file)}
+		ctx, cancel := context.WithCancel(u.Context())
+		defer cancel()
+		u.instance(fine.each("write", delayed(65*time.Second))).ServeHTTP(conn, patch(u.url, "0", conn).WithContext(ctx))
+		require.NotNil(u, conn.deadline.Load())
+		require.Equal(u, http.StatusNoContent, conn.Code, conn.Body)
+		u.requireFinished()
+	})
+}
+
+func TestS3UnsafePartSizesAreLogged(t *testing.T) {
+	for preferred, unsafe := range map[int64]bool{5: false, 8: true, 10: false, 50: false} {
+		t.Run(strconv.FormatInt(preferred, 10), func(t *testing.T) {
+			log := adaptertest.DefaultTranscript(t)
+			store, composer := newS3Store(t, newBucket(), fine), handler.NewStoreComposer()
+			store.PreferredPartSize = preferred * kib
+			store.UseIn(composer)
+			tusdlock.New(redislocktest.New(t).LockManager).UseIn(composer)
+			require.Equal(t, unsafe, strings.Contains(log.String(), "PreferredPartSize"), log.String())
+		})
+	}
 }
