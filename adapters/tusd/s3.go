@@ -36,8 +36,14 @@ func (u *upload) writeParts(ctx context.Context, offset int64, src io.Reader) (w
 		return 0, err
 	}
 	u.wroteParts = true
-	defer func() { u.wroteNothing = written == 0 }()
-	src = patientBody{src}
+	patient := patientBody{src}
+	src = patient
+	defer func() {
+		u.wroteNothing = written == 0
+		if err == nil {
+			_ = patient.renewDeadlines() // for the response
+		}
+	}()
 	ahead := &readAhead{body: src, dir: u.store.s3.tempDir}
 	defer ahead.close()
 	for room, later := u.store.s3.room(info.Size, offset); src != nil; room = later {

@@ -70,12 +70,17 @@ func (p *piece) Read(buf []byte) (int, error) {
 	return n, err
 }
 
-// A patientBody does not count the wait for S3 against the client. tusd renews the connection's deadline after each read,
-// even an empty one, which does not touch the connection.
+// A patientBody does not count the wait for S3 against the client.
 type patientBody struct{ io.Reader }
 
+// renewDeadlines relies on tusd, which does that after each read. An empty one takes nothing from the connection.
+func (b patientBody) renewDeadlines() error {
+	_, err := b.Reader.Read(nil)
+	return err
+}
+
 func (b patientBody) Read(buf []byte) (int, error) {
-	if _, err := b.Reader.Read(nil); err != nil {
+	if err := b.renewDeadlines(); err != nil {
 		return 0, err
 	}
 	return b.Reader.Read(buf)

@@ -535,11 +535,13 @@ func TestS3UploadResumesAfterItsTailIsLostInAnEmptyRequest(t *testing.T) {
 // A connection imitates that of HTTP/1, whose reads fail while the deadline is in the past.
 type connection struct {
 	*httptest.ResponseRecorder
-	body     io.Reader
-	deadline atomic.Pointer[time.Time]
+	body                    io.Reader
+	deadline, writeDeadline atomic.Pointer[time.Time]
 }
 
 func (c *connection) SetReadDeadline(t time.Time) error { c.deadline.Store(&t); return nil }
+
+func (c *connection) SetWriteDeadline(t time.Time) error { c.writeDeadline.Store(&t); return nil }
 
 func (c *connection) Read(p []byte) (int, error) {
 	if deadline := c.deadline.Load(); deadline != nil && time.Now().After(*deadline) {
@@ -555,6 +557,7 @@ func TestS3PartMayTakeLongerThanTheNetworkTimeout(t *testing.T) {
 		defer cancel()
 		u.instance(fine.each("write", delayed(65*time.Second))).ServeHTTP(conn, patch(u.url, "0", conn).WithContext(ctx))
 		require.NotNil(u, conn.deadline.Load())
+		require.Positive(u, time.Until(*conn.writeDeadline.Load()), "the response can still be sent")
 		require.Equal(u, http.StatusNoContent, conn.Code, conn.Body)
 		u.requireFinished()
 	})
