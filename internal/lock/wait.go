@@ -44,7 +44,10 @@ func (l *Lock) Wait() Result {
 // withdrawIfLost turns the answer for a granted lock into a failure if the lock is lost, and reports whether it is.
 func (l *Lock) withdrawIfLost(a *answer) bool {
 	if l.isHeldByCaller() {
-		l.LoseIfExpired(time.Now().Add(l.chosenMargin())) // the timer is late in a paused process
+		// The timer is late in a paused process. Until reads one clock, and Now two.
+		if margin := l.chosenMargin(); time.Until(a.ValidUntil) <= margin {
+			l.LoseIfExpired(time.Now().Add(margin))
+		}
 		l.LoseIfKeyGone()
 	}
 	loss := l.reason
