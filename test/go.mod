@@ -25,7 +25,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20270104192952-db9d7ed75525
+	github.com/redislock/redislock v0.0.0-20270104224615-80e96f3f4033
 	github.com/yuin/gopher-lua v1.1.1
 	go.uber.org/goleak v1.3.0
 )

@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270104192952-db9d7ed75525
+	github.com/redislock/redislock v0.0.0-20270104224615-80e96f3f4033
 	github.com/redislock/redislock/ui v0.0.0-20270104192953-c40a270de79a
 )
 
