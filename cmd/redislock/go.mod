@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104224615-80e96f3f4033
-	github.com/redislock/redislock/ui v0.0.0-20270104192953-c40a270de79a
+	github.com/redislock/redislock/ui v0.0.0-20270104224712-fb6d75999878
 )
 
 require (
