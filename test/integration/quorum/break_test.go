@@ -31,7 +31,7 @@ func TestBreakThatLosesItsRepliesSucceeds(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		l := harness.Acquire(t, q.Process().LockManager, "key", time.Hour)
 		time.Sleep(time.Second)
-		breaker, script := q.Process(), "HEXISTS" // matches the script's text, which is sent after NOSCRIPT
+		breaker, script := q.Process(), "local function leaseOf" // matches the script's text, which is sent after NOSCRIPT
 		for _, way := range breaker.Ways {
 			way.Loses.Store(&script)
 		}
