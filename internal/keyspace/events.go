@@ -2,6 +2,7 @@ package keyspace
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -23,6 +24,7 @@ type Events[L any] struct {
 	client   redis.UniversalClient
 	db       int // the client's database number
 	refusals refusals
+	partial  bool // the server's flags were last seen to lack some, so no event shows that all others arrive
 }
 
 // Init prepares an empty subscription.
@@ -37,7 +39,9 @@ func (e *Events[L]) Init(settings Settings, opts pubsub.Options, user pubsub.Use
 
 // RecordEvent records that an event has arrived on the current connection. Only one of the flag "g" shows that releases
 // are announced: a server may publish expiries alone.
-func (e *Events[L]) RecordEvent(event string) { e.On = e.On || event == "del" || event == "expire" }
+func (e *Events[L]) RecordEvent(event string) {
+	e.On = e.On || !e.partial && (event == "del" || event == "expire")
+}
 
 // Channel returns the channel of a key's events.
 func (e *Events[L]) Channel(key string) string { return protocol.KeyspaceChannel(e.db, key) }
@@ -47,7 +51,7 @@ func (e *Events[L]) IsRefused() bool { return e.refusals.refused }
 
 // Reset clears the state of a connection that has ended. The next one subscribes to all channels, refused or not.
 func (e *Events[L]) Reset() {
-	e.On, e.refusals.refused = false, false
+	e.On, e.partial, e.refusals.refused = false, false, false
 	e.refusals.retry.Stop()
 }
 
@@ -182,12 +186,15 @@ func (e *Events[L]) EnsurePublished(conn *redis.PubSub) (useful, resubscribe boo
 	if e.settings.Opportunistic {
 		return true, renamed
 	}
-	if err := e.settings.configure(e.settings.Quit, e.client); err != nil {
-		e.recordRefusal(conn, "keyspace events may be off", err, false)
-		return true, renamed
-	}
+	err = e.settings.configure(e.settings.Quit, e.client)
 	e.settings.Mu.LockFirst()
-	defer e.settings.Mu.Unlock()
-	e.On = e.On || e.IsCurrent(conn)
+	if e.IsCurrent(conn) {
+		e.partial = errors.Is(err, errLeftAlone)
+		e.On = err == nil || e.On && !e.partial // an event may have overtaken the reply
+	}
+	e.settings.Mu.Unlock()
+	if err != nil {
+		e.recordRefusal(conn, "keyspace events may be off", err, false)
+	}
 	return true, renamed
 }

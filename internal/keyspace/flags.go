@@ -41,6 +41,9 @@ func (s Settings) ask(ctx context.Context, server redis.UniversalClient, args ..
 	return calls.NewSender(s.Base, server, nil).Do(ctx, calls.Command(args...).For(calls.Nobody, calls.QueryTimeout))
 }
 
+// errLeftAlone says that the server's flags are known to lack some.
+var errLeftAlone = errors.New("is left alone")
+
 // configure sets the flags that the manager needs, if it is allowed to. An error means that events may be off.
 //
 // Invariant: no flag that is on is switched off.
@@ -64,14 +67,14 @@ func (s Settings) configure(ctx context.Context, server redis.UniversalClient) e
 	case missing == "":
 		return nil
 	case s.Passive:
-		return fmt.Errorf("%s is %q, without %q, and is left alone", name, have, missing)
+		return fmt.Errorf("%s is %q, without %q, and %w", name, have, missing, errLeftAlone)
 	case have != "" && !s.Required:
-		return fmt.Errorf("%s is %q, without %q, and is left alone: "+
-			"another application may listen, and would hear more events (KeyspaceRequired adds the flags)", name, have, missing)
+		return fmt.Errorf("%s is %q, without %q, and %w: "+
+			"another application may listen, and would hear more events (KeyspaceRequired adds the flags)", name, have, missing, errLeftAlone)
 	case strings.Contains(have, "A"):
 		// From Redis 7.0 on, "A" hides the flag "n" (new keys), so writing back what was read could switch "n" off.
-		return fmt.Errorf("%s is %q, without %q, and is left alone: "+
-			"\"n\" may be on as well, which Redis does not show beside \"A\"", name, have, missing)
+		return fmt.Errorf("%s is %q, without %q, and %w: "+
+			"\"n\" may be on as well, which Redis does not show beside \"A\"", name, have, missing, errLeftAlone)
 	}
 	if _, err := s.ask(ctx, server, "config", "set", name, have+missing); err != nil {
 		return fmt.Errorf("CONFIG SET %s: %w", name, err)

@@ -186,6 +186,24 @@ func TestOtherEventsDoNotEndTheChecksForARelease(t *testing.T) {
 	}
 }
 
+// The server announces that another program shortens its lease, but not that it ends.
+func TestEventsDoNotEndTheChecksIfFlagsAreKnownToBeMissing(t *testing.T) {
+	harness.SkipIfShort(t)
+	harness.Parallel(t)
+	client := redistest.Start(t, "--notify-keyspace-events", "Kg").Client(nil)
+	var log harness.LogBuffer
+	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()))
+	require.NoError(t, client.Set(ctx, "key", "foreign", time.Hour).Err())
+	l := m.Lock(ctx, "key", time.Hour)
+	harness.Eventually(t, "looked at the flags", func() bool { return strings.Contains(log.String(), "is left alone") })
+	for range 25 { // until the waiter has checked after an event, and has seen a long lease
+		require.NoError(t, client.Expire(ctx, "key", time.Hour).Err())
+		time.Sleep(100 * time.Millisecond)
+	}
+	require.NoError(t, client.PExpire(ctx, "key", 100*time.Millisecond).Err())
+	harness.Serve(t, l)
+}
+
 // A server may get other flags later, as by a restart or a failover.
 func TestRequiredKeyspaceFlagsAreAddedAgain(t *testing.T) {
 	harness.Parallel(t)
