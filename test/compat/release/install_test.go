@@ -45,6 +45,10 @@ func testInstall(t *testing.T, r *repository, env []string, query string) {
 		must(t, dir, env, "go", "list", "-deps", ".")
 		require.Equal(t, lowestGoRedis, must(t, dir, env, "go", "list", "-m", "-f", "{{.Version}}", "github.com/redis/go-redis/v9"))
 		for _, name := range onlyForTests {
+			if f == "adapters/goose" && name == "modernc.org/" { // every user of goose has it; a test of the adapter would be a shorter path
+				require.Contains(t, must(t, dir, env, "go", "mod", "why", "modernc.org/sqlite"), "github.com/pressly/goose/v3.test\nmodernc.org/sqlite")
+				continue
+			}
 			require.False(t, strings.Contains(read(t, filepath.Join(dir, "go.sum")), name), "go.sum has %s", name)
 		}
 		return dir
