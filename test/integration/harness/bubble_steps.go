@@ -37,6 +37,7 @@ func (b *Bubble) ReadTogether(t *testing.T) []*redislock.Lock {
 	require.NoError(t, writer.Unlock())
 	Serve(t, readers[0])
 	Serve(t, readers[1])
+	require.NoError(t, readers[2].Wait().Err)
 	require.NoError(t, readers[3].Wait().Err)
 	require.Equal(t, readers[2].Value(), readers[3].Value())
 	return readers[2:]

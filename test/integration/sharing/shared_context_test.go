@@ -97,7 +97,8 @@ func TestGoroutinesThatShareAContext(t *testing.T) {
 					require.ErrorContains(t, err, "their own Session")
 				default:
 					require.ErrorIs(t, err, redislock.ErrDeadlock)
-					require.NotContains(t, err.Error(), "Session")
+					require.NotContains(t, err.Error(), "their own Session")
+					require.ErrorContains(t, err, "work in the background needs a context of another Session")
 				}
 			})
 		})
