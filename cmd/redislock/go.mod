@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270104224615-80e96f3f4033
+	github.com/redislock/redislock v0.0.0-20270104225258-ab9a251cb287
 	github.com/redislock/redislock/ui v0.0.0-20270104224712-fb6d75999878
 )
 
