@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270104225258-ab9a251cb287
-	github.com/redislock/redislock/ui v0.0.0-20270104224712-fb6d75999878
+	github.com/redislock/redislock/ui v0.0.0-20270104230857-968dd0d68b18
 )
 
 require (
