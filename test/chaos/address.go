@@ -14,7 +14,7 @@ const virtual = "127.0.0.1:1"
 // balancer is.
 type addressSite struct{ pairSite }
 
-func startAddress(dir string, env []string) (site, error) {
+func startAddress(options redisserver.Options) (site, error) {
 	var servers [2]*redisserver.Server
 	for i := range servers {
 		args := []string{"--repl-diskless-sync-delay", "0"}
@@ -23,12 +23,12 @@ func startAddress(dir string, env []string) (site, error) {
 			args = append(args, "--replicaof", host, port)
 		}
 		var err error
-		if servers[i], err = startRecording(dir, i, env, args...); err != nil {
+		if servers[i], err = startRecording(options, i, args...); err != nil {
 			return nil, err
 		}
 	}
 	servers[1].Args = servers[0].Args
-	p, err := newPair(dir, servers[0], servers[1], "")
+	p, err := newPair(options.Dir, servers[0], servers[1], "")
 	if err != nil {
 		return nil, err
 	}

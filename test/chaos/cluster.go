@@ -25,8 +25,8 @@ type clusterSite struct {
 
 // startCluster: masters are replaced when they seem to be gone, or only if their replicas
 // are told to.
-func startCluster(dir string, env []string, replaces bool) (site, error) {
-	c, err := redisserver.StartCluster(redisserver.Options{Dir: dir, Env: env, Args: recording(dir)}, 3, 1)
+func startCluster(options redisserver.Options, replaces bool) (site, error) {
+	c, err := redisserver.StartCluster(options, 3, 1)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func startCluster(dir string, env []string, replaces bool) (site, error) {
 			s.close()
 			return nil, err
 		}
-		folder := filepath.Join(dir, name)
+		folder := filepath.Join(options.Dir, name)
 		p, err := newPair(folder, c.Servers[i], c.Servers[3+i], tag)
 		if err != nil {
 			s.close()

@@ -40,6 +40,7 @@ type episode struct {
 
 	site         site
 	server       *server // the site, if that is a single one
+	flags        string  // for keyspace events, with which its servers start
 	resource     *process
 	resourceAddr string
 	log          *history.Log

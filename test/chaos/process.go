@@ -21,7 +21,7 @@ import (
 
 // A process is a worker or the guarded resource.
 type process struct {
-	withoutEvents int // how many of a worker's managers use no keyspace events
+	withoutEvents int // how many of a worker's managers hear no keyspace events
 
 	name  string
 	cmd   *exec.Cmd
@@ -84,6 +84,8 @@ func (e *episode) startWorker(slot int) error {
 		mode := redislock.KeyspaceAuto
 		if !e.listens(slot, m) {
 			mode = redislock.KeyspaceOff
+		}
+		if mode == redislock.KeyspaceOff || e.flags == foreignFlags {
 			withoutEvents++
 		}
 		load.Keyspace = append(load.Keyspace, mode)

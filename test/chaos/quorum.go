@@ -15,10 +15,10 @@ type quorumSite struct {
 	admins  []*redis.Client
 }
 
-func startQuorum(dir string) (site, error) {
+func startQuorum(options redisserver.Options) (site, error) {
 	s := new(quorumSite)
 	for i := range 3 {
-		server, err := startRecording(dir, i, nil)
+		server, err := startRecording(options, i)
 		if err != nil {
 			s.close()
 			return nil, err

@@ -18,11 +18,11 @@ type sentinelSite struct {
 
 // startSentinel: masters are replaced when they seem to be gone, or only if they are told
 // to.
-func startSentinel(dir string, env []string, replaces bool) (site, error) {
+func startSentinel(options redisserver.Options, replaces bool) (site, error) {
 	// Nothing but what clients write goes to the replica: a master that is to be
 	// replaced waits until it has got all.
-	args := append(recording(dir), "--repl-ping-replica-period", "3600")
-	s, err := redisserver.StartSentinels(redisserver.Options{Dir: dir, Env: env, Args: args}, 1, 3)
+	options.Args = append(options.Args, "--repl-ping-replica-period", "3600")
+	s, err := redisserver.StartSentinels(options, 1, 3)
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func startSentinel(dir string, env []string, replaces bool) (site, error) {
 			return nil, err
 		}
 	}
-	p, err := newPair(dir, s.Master, s.Replicas[0], "")
+	p, err := newPair(options.Dir, s.Master, s.Replicas[0], "")
 	if err != nil {
 		s.Kill()
 		return nil, err

@@ -21,9 +21,8 @@ type server struct {
 	admin *redis.Client
 }
 
-func startServer(dir string, env []string) (*server, error) {
-	s := &server{dir: dir}
-	options := redisserver.Options{Args: recording(dir), Env: env}
+func startServer(options redisserver.Options) (*server, error) {
+	s := &server{dir: options.Dir}
 	var err error
 	if options.Dir, err = s.begin(); err != nil {
 		return nil, err

@@ -114,7 +114,7 @@ func freeze(e *episode, hit []node) {
 
 func silence(e *episode, hit []node) {
 	e.count("notifications off", nobody)
-	each(hit, func(n node) { _ = n.tell("config", "set", "notify-keyspace-events", foreignFlags) })
+	each(hit, func(n node) { _ = n.tell("config", "set", "notify-keyspace-events", e.flags) })
 }
 
 func scriptFlush(e *episode, hit []node) {

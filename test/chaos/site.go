@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -66,17 +67,22 @@ func (e *episode) startSite() (site, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Managers leave foreign flags alone, and then hear no events. A fault that one manager has to hear of gets none.
+	if e.fault.listeners != oneManager && e.below(3) == 0 {
+		e.flags = foreignFlags
+	}
+	options := redisserver.Options{Dir: e.dir, Env: env, Args: recording(e.dir, e.flags)}
 	switch e.fault.on {
 	case address:
-		return startAddress(e.dir, env)
+		return startAddress(options)
 	case sentinel:
-		return startSentinel(e.dir, env, e.fault.replaces)
+		return startSentinel(options, e.fault.replaces)
 	case cluster:
-		return startCluster(e.dir, env, e.fault.replaces)
+		return startCluster(options, e.fault.replaces)
 	case quorum:
-		return startQuorum(e.dir)
+		return startQuorum(options)
 	}
-	return startServer(e.dir, env)
+	return startServer(options)
 }
 
 // A record is the true history of some keys.
@@ -113,16 +119,15 @@ func (e *episode) leftover() (left []check.Leftover, err error) {
 	return left, nil
 }
 
-// checkFlags checks that the notifications that others had switched on are still there, and no others if no manager
-// may use any.
+// checkFlags checks that the notification flags are unchanged if others had set them, or if no manager may use any.
 func (e *episode) checkFlags() {
+	if e.flags == "" && e.fault.listeners != noManager {
+		return
+	}
 	for _, master := range e.site.masters() {
 		flags := master.admin.ConfigGet(context.Background(), "notify-keyspace-events").Val()["notify-keyspace-events"]
-		lacks := strings.ContainsFunc(foreignFlags, func(flag rune) bool { return !strings.ContainsRune(flags, flag) })
-		e.judge("G12", "flags", !lacks, "notifications that others had switched on are gone: %q", flags)
-		if e.fault.listeners == noManager {
-			e.judge("G12", "flags", len(flags) == len(foreignFlags), "notifications were switched on against the options: %q", flags)
-		}
+		lacks := strings.ContainsFunc(e.flags, func(flag rune) bool { return !strings.ContainsRune(flags, flag) })
+		e.judge("G12", "flags", !lacks && len(flags) == len(e.flags), "the notification flags were changed from %q to %q", e.flags, flags)
 	}
 }
 
@@ -146,12 +151,12 @@ func (s *server) end(func(string) (int64, bool)) ([]record, error) {
 }
 
 // startRecording starts the i-th server of a site, whose history is read.
-func startRecording(dir string, i int, env []string, args ...string) (*redisserver.Server, error) {
-	folder := filepath.Join(dir, fmt.Sprint("redis-", i))
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+func startRecording(options redisserver.Options, i int, args ...string) (*redisserver.Server, error) {
+	options.Dir, options.Args = filepath.Join(options.Dir, fmt.Sprint("redis-", i)), slices.Concat(options.Args, args)
+	if err := os.MkdirAll(options.Dir, 0o755); err != nil {
 		return nil, err
 	}
-	return redisserver.Start(redisserver.Options{Dir: folder, Env: env, Args: append(recording(dir), args...)})
+	return redisserver.Start(options)
 }
 
 // hostAndPort are the two parts of a server's address.
@@ -174,9 +179,9 @@ func appendOnly(dir string) string { return filepath.Join(dir, "appendonlydir") 
 
 // recording are the arguments of a server whose history is read, of a site in the
 // folder.
-func recording(dir string) []string {
+func recording(dir, flags string) []string {
 	return append([]string{
-		"--enable-debug-command", "yes", "--notify-keyspace-events", foreignFlags, "--aclfile", filepath.Join(dir, "users.acl"),
+		"--enable-debug-command", "yes", "--notify-keyspace-events", flags, "--aclfile", filepath.Join(dir, "users.acl"),
 		"--masteruser", replicas, "--masterauth", anyPassword,
 	}, aof.Settings...)
 }
