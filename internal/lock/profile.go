@@ -22,7 +22,7 @@ func (l *Lock) addToProfile() {
 	defer table.Mu.Unlock()
 	if !l.HasEnded() && !l.readExtras().inProfile {
 		l.ensureExtras().inProfile = true
-		heldProfile().Add(l, 3) // skip the frames below the public call
+		heldProfile().Add(l, 4) // skip the frames below the public call
 		l.addEndHook(func(error) { heldProfile().Remove(l) })
 	}
 }

@@ -11,34 +11,45 @@ import (
 // This file tells a caller the outcome of its call.
 //
 // Invariant: the first Wait decides, and it does not report a lock as acquired that is known to be lost (G7). Every public
-// call that acquires gets its outcome from Wait.
+// call that acquires gets its outcome from wait.
 
-// Wait blocks until the lock is acquired or has failed, and returns the result.
+// Wait blocks until the lock is acquired or has failed, and returns the result. It releases nothing: its caller has the
+// lock already, and may be at work within a loss margin or the grace period of a Break (G1).
 func (l *Lock) Wait() Result {
+	r, _ := l.wait()
+	return r
+}
+
+// WaitOrRelease is Wait for a call that hands the lock out only after a success. Nobody else could unlock, so it releases
+// what is left of a lost lock.
+func (l *Lock) WaitOrRelease() error {
+	r, withdrawn := l.wait()
+	if withdrawn {
+		l.table.Mu.LockAsHolder()
+		l.WaiveMinHold()
+		l.table.Mu.Unlock()
+		now, cancel := context.WithCancel(context.Background())
+		cancel() // so that the call does not wait for Redis
+		_ = l.Relinquish(now)
+	}
+	return r.Err
+}
+
+// wait returns the result, and whether it has just turned a grant into a failure.
+func (l *Lock) wait() (r Result, withdrawn bool) {
 	if l.IsNone() {
-		return Result{Err: l.reason}
+		return Result{Err: l.reason}, false
 	}
 	a := l.outcome.read()
 	l.table.Mu.LockAsHolder()
-	withdrawn := !a.told && a.Err == nil && l.withdrawIfLost(a)
+	withdrawn = !a.told && a.Err == nil && l.withdrawIfLost(a)
 	a.told = true
-	r := a.Result
-	// Nobody has to unlock after a failure. But a caller that went by Settled may be at work, within a loss margin or the
-	// grace period of a Break (G1).
-	release := withdrawn && l.readExtras().settled == nil
-	if release {
-		l.WaiveMinHold()
-	}
+	r = a.Result
 	l.table.Mu.UnlockAndRun()
-	if release {
-		now, cancel := context.WithCancel(context.Background())
-		cancel() // so that Wait does not wait for Redis
-		_ = l.Relinquish(now)
-	}
 	if r.Err == nil && l.table.Opts.Profile {
 		l.addToProfile()
 	}
-	return r
+	return r, withdrawn
 }
 
 // withdrawIfLost turns the answer for a granted lock into a failure if the lock is lost, and reports whether it is.
@@ -69,12 +80,10 @@ func (l *Lock) Settled() <-chan struct{} {
 	l.table.Mu.Lock()
 	if l.readExtras().settled == nil && l.state == Waiting {
 		l.ensureExtras().settled = make(chan struct{})
-	} else if l.readExtras().settled == nil && l.state == Held {
-		l.ensureExtras().settled = alreadyClosed // tells Wait that the caller may be at work
 	}
 	settled := l.readExtras().settled
 	l.table.Mu.Unlock()
-	if settled == nil || settled == alreadyClosed {
+	if settled == nil {
 		l.outcome.read() // the result is set, or is about to be
 		return alreadyClosed
 	}

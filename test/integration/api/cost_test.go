@@ -89,10 +89,16 @@ func park(t testing.TB, client *redis.Client, managers []*redislock.LockManager,
 }
 
 // 1,000 parked waiters: at most 10 commands a second on the server in all, and no goroutine of the library's for each.
-// The benchmark measures their heap.
+// Without events, each of the four managers adds a check a second, of about 8 commands. At first it also asks for the flags
+// again, which ends in another check. The benchmark measures their heap.
 func TestIdleWaitersCostAlmostNothing(t *testing.T) {
 	harness.SkipIfShort(t)
-	server := redistest.Start(t)
+	t.Run("with events", func(t *testing.T) { idleWaitersCostAtMost(t, 10, harness.WithEvents...) })
+	t.Run("without events", func(t *testing.T) { idleWaitersCostAtMost(t, 10+4*20) })
+}
+
+func idleWaitersCostAtMost(t *testing.T, perSecond int64, args ...string) {
+	server := redistest.Start(t, args...)
 	client := server.Client(nil)
 	managers := harness.ManagersOf(t, client, 4)
 	holder := harness.Acquire(t, managers[0], "key", time.Minute)
@@ -106,13 +112,13 @@ func TestIdleWaitersCostAlmostNothing(t *testing.T) {
 	harness.Eventually(t, "a quiet second", func() bool {
 		commands := server.Stat(client, "total_commands_processed")
 		time.Sleep(time.Second)
-		return server.Stat(client, "total_commands_processed")-commands-1 <= 10
+		return server.Stat(client, "total_commands_processed")-commands-1 <= perSecond
 	})
 
 	began, commands := time.Now(), server.Stat(client, "total_commands_processed")
 	time.Sleep(5 * time.Second)
 	commands = server.Stat(client, "total_commands_processed") - commands - 1
-	require.LessOrEqual(t, float64(commands), 10*time.Since(began).Seconds())
+	require.LessOrEqual(t, float64(commands), float64(perSecond)*time.Since(began).Seconds())
 
 	var served sync.WaitGroup
 	for _, l := range parked {

@@ -11,7 +11,7 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// The first Wait decides: it fails for a lock that is lost by then, and leaves the key to the next caller (G7).
+// The first Wait decides: it fails for a lock that is lost by then, and releases nothing (G7).
 
 // starts are the calls that return before the outcome is known.
 var starts = map[string]func(*redislock.LockManager, time.Duration, ...redislock.LockOption) *redislock.Lock{
@@ -91,44 +91,37 @@ func TestFirstWaitAfterOwnUnlockReportsTheGrant(t *testing.T) {
 	})
 }
 
-func TestFailedWaitServesTheNextCaller(t *testing.T) {
+func TestFailedWaitLeavesTheGracePeriodToUnlock(t *testing.T) {
+	for name, begin := range map[string]func(*testing.T, *redislock.Lock){
+		"by Token":   func(t *testing.T, l *redislock.Lock) { require.NotEmpty(t, l.Tokens()) },
+		"by Settled": func(_ *testing.T, l *redislock.Lock) { <-l.Settled() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachStart(t, func(t *testing.T, b *harness.Bubble, l *redislock.Lock) {
+				begin(t, l)
+				next := b.Another(t).Manager.LockAll(ctx, []string{"key", "other"}, time.Minute)
+				b.BreakGently(t)
+				<-l.Done()
+				requireLostBeforeWait(t, l)
+				require.ErrorIs(t, l.Wait().Err, redislock.ErrBroken)
+				time.Sleep(10 * time.Second)
+				harness.RequireWaiting(t, next)
+				require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
+				harness.RequireTakesAtMost(t, time.Second, func() { harness.Serve(t, next) })
+			})
+		})
+	}
+}
+
+func TestFailedWaitWithoutUnlockEndsWithTheLease(t *testing.T) {
 	forEachStart(t, func(t *testing.T, b *harness.Bubble, l *redislock.Lock) {
 		next := b.Another(t).Manager.LockAll(ctx, []string{"key", "other"}, time.Minute)
 		b.BreakGently(t)
 		<-l.Done()
-		<-l.Settled() // too late for its caller to be at work
-		harness.RequireWaiting(t, next)
 		requireLostBeforeWait(t, l)
-		require.ErrorIs(t, l.Wait().Err, redislock.ErrBroken)
-		harness.RequireTakesAtMost(t, time.Second, func() { require.NoError(t, next.Wait().Err) })
-		require.ErrorIs(t, l.Unlock(), redislock.ErrNotHeld)
+		harness.RequireTakesAtMost(t, time.Minute+time.Second, func() { require.NoError(t, next.Wait().Err) })
 		require.NoError(t, next.Unlock())
-	})
-}
-
-func TestFailedWaitReleasesNothingAfterSettled(t *testing.T) {
-	forEachStart(t, func(t *testing.T, b *harness.Bubble, l *redislock.Lock) {
-		<-l.Settled()
-		require.NoError(t, l.Err()) // the work begins
-		next := b.Another(t).Manager.Lock(ctx, "key", time.Minute)
-		b.BreakGently(t)
-		<-l.Done()
-		requireLostBeforeWait(t, l)
-		time.Sleep(10 * time.Second)
-		harness.RequireWaiting(t, next)
-		require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
-		harness.RequireTakesAtMost(t, time.Second, func() { harness.Serve(t, next) })
-	})
-}
-
-func TestFailedWaitKeepsNoMinimumHold(t *testing.T) {
-	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
-		l := b.Manager.Lock(ctx, "key", time.Minute, redislock.WithMinHold(time.Minute), redislock.WithLossMargin(20*time.Second))
-		<-l.Done()
-		requireLostBeforeWait(t, l)
-		synctest.Wait()
-		require.False(t, b.Server.Exists("key"), "nobody has done the work that the hold stands for")
-	})
+	}, redislock.WithAutoRenew(time.Hour))
 }
 
 func TestLateWaitFailsAfterReleaseValue(t *testing.T) {

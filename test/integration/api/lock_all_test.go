@@ -325,3 +325,15 @@ func TestLockAllRejectsUnsupportedOptions(t *testing.T) {
 		require.Zero(t, trips.Load())
 	})
 }
+
+func TestOtherKeysOfALostLockGetNoAdviceToRenew(t *testing.T) {
+	var log harness.LogBuffer
+	harness.InBubbleOf(t, &harness.Bubble{Own: []redislock.Option{redislock.WithLogger(log.Logger())}}, func(t *testing.T, b *harness.Bubble) {
+		l := harness.AcquireAll(t, b.Manager, []string{"key", "other"}, time.Minute, redislock.WithAutoRenew(time.Hour))
+		b.Server.Del("key")
+		<-l.Done()
+		time.Sleep(2 * time.Minute)
+		require.Contains(t, log.String(), "lost another of its keys")
+		require.NotContains(t, log.String(), "use WithAutoRenew")
+	})
+}

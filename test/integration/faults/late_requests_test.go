@@ -3,10 +3,14 @@ package faults
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -197,20 +201,40 @@ func TestUpgradeIsNotRefusedBecauseOfACancelledUpgrade(t *testing.T) {
 
 // The notice of ReleaseValue overtakes the slow reply to an acquisition that did not have to wait.
 func TestReleaseValueBeforeASlowAcquireReplyNotifiesTheHolder(t *testing.T) {
-	harness.InBubbleWithDelays(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble, d *harness.Delayer) {
+	harness.InBubbleOf(t, harness.WithoutEvents(), func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
 		listening := harness.Acquire(t, b.Manager, "another", time.Hour, redislock.WithValue("first"))
 		time.Sleep(100 * time.Millisecond)
 		require.NoError(t, listening.Unlock())
-		reply := d.HoldIncoming("+OK")
-		defer reply()
+		synctest.Wait()
+		harness.NewWire(b).Next.Store(&harness.Fate{After: 60 * time.Millisecond})
 		l := b.Manager.Lock(ctx, "key", time.Hour, redislock.WithValue("mine"))
 		time.Sleep(50 * time.Millisecond)
 		require.NoError(t, other.ReleaseValue(ctx, "key", "mine"))
-		synctest.Wait()
-		reply()
 		require.NoError(t, l.Wait().Err)
 		time.Sleep(100 * time.Millisecond)
 		require.ErrorIs(t, l.Err(), redislock.ErrLost)
+	})
+}
+
+// G10: the network splits a pipeline just after the command that takes the key, and the key changes hands in the gap.
+func TestChosenValueGetsItsTokenWithTheKey(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		other := b.Another(t).Manager
+		require.NoError(t, harness.Acquire(t, b.Manager, "first", time.Hour).Unlock()) // a manager's first request is no claim
+		tokens := make(chan int64, 1)
+		var split atomic.Bool
+		b.AddHook(harness.PipelineHook(func(ctx context.Context, cmds []redis.Cmder, next redis.ProcessPipelineHook) error {
+			for _, cmd := range cmds {
+				if next(ctx, []redis.Cmder{cmd}) == nil && slices.Contains(cmd.Args(), any("mine")) && !split.Swap(true) {
+					assert.NoError(t, other.ReleaseValue(ctx, "key", "mine"))
+					tokens <- other.Lock(ctx, "key", time.Hour).Wait().Token
+				}
+			}
+			return nil
+		}))
+		earlier := b.Manager.Lock(ctx, "key", time.Hour, redislock.WithValue("mine")).Wait()
+		require.NoError(t, earlier.Err)
+		require.Less(t, earlier.Token, <-tokens)
 	})
 }
