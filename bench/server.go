@@ -46,8 +46,7 @@ func (s *server) close() {
 }
 
 // reset leaves nothing of what was measured before: no clients, of whom a server that
-// was stopped may still have to hear, no keys, no scripts, and none of the events
-// that this library switches on.
+// was stopped may still have to hear, no keys, no scripts, and no keyspace events.
 func (s *server) reset() error {
 	ctx := context.Background()
 	for _, command := range [][]any{

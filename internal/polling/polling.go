@@ -40,6 +40,11 @@ func Next(interval, remaining time.Duration) time.Duration {
 	return wait
 }
 
+// Blind returns how often to check a key whose release may come without notice, if its holder has had it for age. Pollers
+// of other programs would nearly always beat one check a second. So the checks begin at their pace, and slow down the longer
+// the holder stays.
+func Blind(age time.Duration) time.Duration { return min(max(minPause, age/10), time.Second) }
+
 // Turns records who has recently held one key, this library or other programs, so that Pause can give the others a turn.
 type Turns struct {
 	holder        string    // the last holder's value

@@ -57,6 +57,10 @@ const (
 	// GrantChannel, followed by a manager's id, is the channel that notifies the manager when one of its waiters has
 	// become the holder.
 	GrantChannel = Reserved + "grant:"
+
+	// FreedChannel, followed by the lock key, is the channel on which a node of a quorum announces the owner value that this
+	// library has just removed from the key. retract.lua and break.lua spell the name out.
+	FreedChannel = Reserved + "freed:"
 )
 
 // Keys are the Redis keys of one lock. The side keys hash to the slot of the lock key, so that one script may use them

@@ -89,17 +89,17 @@ func TestNoMajorityErrorListsEachNodesFailure(t *testing.T) {
 func TestWaiterRetriesAtExpiryIfSubscribedAndPollsOtherwise(t *testing.T) {
 	now := time.Now()
 	c := NewContest(3, 0)
-	at := c.PlanRetry(count(voteAgainst("a", 200*time.Millisecond), voteAgainst("a", 100*time.Millisecond), voteAgainst("a", time.Hour)), 0, 3, now)
+	at := c.PlanRetry(count(voteAgainst("a", 200*time.Millisecond), voteAgainst("a", 100*time.Millisecond), voteAgainst("a", time.Hour)), 0, Reach{Events: 3, Any: 3}, now)
 	require.WithinRange(t, at, now.Add(200*time.Millisecond), now.Add(205*time.Millisecond))
 	require.False(t, c.Polling)
 
 	c = NewContest(3, 0)
-	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 1, now)
+	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, Reach{Events: 1, Any: 1}, now)
 	require.True(t, c.Polling)
 	require.WithinRange(t, at, now.Add(minPollInterval/2), now.Add(2*maxPollInterval))
 
 	c.revote = true
-	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, 3, now)
+	at = c.PlanRetry(count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending), 0, Reach{Events: 3, Any: 3}, now)
 	require.Equal(t, now, at, "a subscription was confirmed during the vote")
 }
 
@@ -109,7 +109,7 @@ func TestSplitVotesWidenTheRandomDelay(t *testing.T) {
 	split := count(voteAgainst("a", 0), voteAgainst("b", 0), voteFor(1))
 	now := split.Began.Add(20 * time.Millisecond)
 	for splits := range 20 {
-		at := c.PlanRetry(split, splits, 3, now)
+		at := c.PlanRetry(split, splits, Reach{Events: 3, Any: 3}, now)
 		require.WithinRange(t, at, now, now.Add(maxSplitBackoff))
 	}
 	require.Greater(t, c.BackoffWindow, 100*time.Millisecond)

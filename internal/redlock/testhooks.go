@@ -44,5 +44,5 @@ func (be *Backend) Hears(key string) int {
 	if ln == nil || ln.contest == nil {
 		return 0
 	}
-	return be.subscribedNodes(ln.contest)
+	return be.reach(ln.contest).Events
 }

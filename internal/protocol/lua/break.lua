@@ -62,6 +62,7 @@ elseif ARGV[2] ~= '' then
   redis.call('SET', KEYS[1], ARGV[2], 'PX', string.format('%.0f', stays))
 else
   redis.call('DEL', KEYS[1])
+  redis.pcall('PUBLISH', 'redislock:freed:' .. KEYS[1], holder) -- as retract.lua does
 end
 local record, notices, message = KEYS[#KEYS], ARGV[8], ARGV[9]
 do

@@ -1,4 +1,4 @@
--- Release a lock at one node of a quorum. A node has no queue, so nothing is handed over.
+-- Release a lock at one node of a quorum. A node has no queue, so nothing is handed over: the release is announced.
 --
 -- KEYS  1 lock
 -- ARGV  1 owner value
@@ -9,7 +9,12 @@
 
 local holder = redis.pcall('GET', KEYS[1])
 if holder == ARGV[1] then
-  return ARGV[2] == 'foreign' and 4 or redis.call('DEL', KEYS[1])
+  if ARGV[2] == 'foreign' then
+    return 4
+  end
+  redis.call('DEL', KEYS[1])
+  redis.pcall('PUBLISH', 'redislock:freed:' .. KEYS[1], holder)
+  return 1
 end
 if type(holder) == 'table' and not string.find(holder.err, 'WRONGTYPE', 1, true) then
   return holder

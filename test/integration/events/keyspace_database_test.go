@@ -105,20 +105,31 @@ func eventFlags(client *redis.Client) string {
 	return client.ConfigGet(ctx, "notify-keyspace-events").Val()["notify-keyspace-events"]
 }
 
-func TestPassiveManagerWritesNoConfiguration(t *testing.T) {
+// G12: an application that starts later may set its own flags only if it finds none.
+func TestDefaultManagerWritesNoConfiguration(t *testing.T) {
 	harness.Parallel(t)
 	client := redistest.Start(t).Client(nil)
 	var log harness.LogBuffer
-	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()), redislock.WithKeyspaceEvents(redislock.KeyspacePassive))
+	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()))
 	require.NoError(t, client.Set(ctx, "key", "another program's", time.Hour).Err())
 	l := m.Lock(ctx, "key", time.Minute)
-	harness.Eventually(t, "said", func() bool { return strings.Contains(log.String(), "left alone") })
+	harness.Eventually(t, "looked at the flags", func() bool { return strings.Contains(log.String(), "keyspace events") })
 	require.Empty(t, eventFlags(client))
+	require.Contains(t, log.String(), "to turn events on")
 
 	require.NoError(t, client.ConfigSet(ctx, "notify-keyspace-events", "Kgxe").Err())
 	harness.AwaitEvents(t, m, client, "key")
 	require.NoError(t, client.Del(ctx, "key").Err())
 	harness.Serve(t, l)
+}
+
+func TestKeyspaceAutoSetsFlagsOnAServerWithoutAny(t *testing.T) {
+	harness.Parallel(t)
+	client := redistest.Start(t).Client(nil)
+	m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceAuto))
+	require.NoError(t, client.Set(ctx, "key", "another program's", time.Hour).Err())
+	m.Lock(ctx, "key", time.Minute)
+	harness.Eventually(t, "set the flags", func() bool { return inside.MissingFlags(eventFlags(client)) == "" })
 }
 
 // Redis does not show "n" beside "A": to write back what was read would switch it off.
@@ -135,7 +146,7 @@ func TestFlagsThatCannotBeMergedAreLeftAlone(t *testing.T) {
 	require.ErrorContains(t, err, "left alone")
 
 	var log harness.LogBuffer
-	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()))
+	m := harness.NewManager(t, client, redislock.WithLogger(log.Logger()), redislock.WithKeyspaceEvents(redislock.KeyspaceAuto))
 	require.NoError(t, client.Set(ctx, "key", "another program's", time.Hour).Err())
 	l := m.Lock(ctx, "key", time.Minute)
 	harness.Eventually(t, "said", func() bool { return strings.Contains(log.String(), "left alone") })

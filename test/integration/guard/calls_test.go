@@ -300,3 +300,31 @@ func TestFreeLockTakesOneRoundTrip(t *testing.T) {
 		require.EqualValues(t, 3, trips.Load())
 	})
 }
+
+func TestInspectTellsThePauseToAManagerWithoutTheGuard(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		const pause = "redislock:pause"
+		s.Own = []redislock.Option{redislock.WithPrefix("app:")}
+		observers := []*redislock.LockManager{s.unguarded, s.Another(t).Manager}
+		s.flush()
+		_, err := s.Manager.TryLock(ctx, "key", time.Second)
+		requireGuardError(t, err)
+		for _, m := range observers {
+			info, inspectErr := m.Inspect(ctx, pause)
+			require.NoError(t, inspectErr)
+			require.Len(t, info.Holders, 1)
+			require.InDelta(t, timeLeft(t, err), info.Holders[0].Left, float64(time.Second))
+		}
+		time.Sleep(maxTTL + time.Second)
+		for _, m := range observers {
+			info, err := m.Inspect(ctx, pause)
+			require.NoError(t, err)
+			require.True(t, info.Free)
+		}
+
+		_, err = s.unguarded.Inspect(ctx, "redislock:history")
+		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+		_, err = s.unguarded.TryLock(ctx, pause, time.Second)
+		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+	})
+}

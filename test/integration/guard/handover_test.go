@@ -225,9 +225,9 @@ func requireOldMastersGrantHeldBack[C redis.UniversalClient](t *testing.T, newCl
 
 // patientSentinel starts a sentinel that neither begins a failover nor aborts one because a busy machine stalls a server.
 func patientSentinel(t *testing.T) *redistest.Sentinels {
-	s := redistest.StartSentinels(t, 1, 1)
+	s := redistest.StartPatientSentinels(t, 1, 1)
 	sentinel := s.Node(s.Sentinels.Sentinels[0])
-	require.NoError(t, sentinel.Do(ctx, "sentinel", "set", s.Name, "down-after-milliseconds", 60000, "failover-timeout", 60000).Err())
+	require.NoError(t, sentinel.Do(ctx, "sentinel", "set", s.Name, "failover-timeout", 60000).Err())
 	return s
 }
 

@@ -147,3 +147,6 @@ func BackdateMarker(t *testing.T, client redis.UniversalClient, marker string) {
 	const backdate = `return redis.call('SET', KEYS[1], string.match(redis.call('INFO', 'replication'), 'master_replid:(%x+)') .. ' ' .. ARGV[1])`
 	require.NoError(t, client.Eval(ctx, backdate, []string{marker}, time.Now().Add(-2*time.Hour).UnixMilli()).Err())
 }
+
+// WithEvents is the argument for a server that sends keyspace events. Only tests about those use it.
+var WithEvents = []string{"--notify-keyspace-events", "Kgxe"}

@@ -197,9 +197,14 @@ func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 
 // Bounds the commands that a release causes while many managers wait for the key, and the commands of waiting itself.
 func TestQuorumWaitersCauseNoHerd(t *testing.T) {
+	t.Run("with events", func(t *testing.T) { waitWithoutAHerd(t, harness.WithEvents...) })
+	t.Run("without events", func(t *testing.T) { waitWithoutAHerd(t) })
+}
+
+func waitWithoutAHerd(t *testing.T, args ...string) {
 	harness.Parallel(t)
 	const managers, releases = 8, 8
-	ns := harness.StartNodes(t, 3)
+	ns := harness.StartNodes(t, 3, args...)
 	commands := func() (n int64) {
 		for i, s := range ns.Servers {
 			n += s.Stat(ns.Direct[i], "total_commands_processed")
@@ -207,12 +212,9 @@ func TestQuorumWaitersCauseNoHerd(t *testing.T) {
 		return n
 	}
 	holder := harness.Acquire(t, ns.Manager(), "key", time.Minute)
-	var all []*redislock.LockManager
 	locks := make(chan *redislock.Lock, managers)
 	for range managers {
-		m := ns.Manager()
-		all = append(all, m)
-		l := m.Lock(ctx, "key", time.Minute)
+		l := ns.Manager().Lock(ctx, "key", time.Minute)
 		go func() {
 			if r := l.Wait(); r.Err != nil {
 				t.Error(r.Err)
@@ -220,13 +222,15 @@ func TestQuorumWaitersCauseNoHerd(t *testing.T) {
 			locks <- l
 		}()
 	}
-	for _, m := range all {
-		harness.Eventually(t, "all managers are subscribed", func() bool { return inside.Of(m).Hears("key") == 3 })
-	}
+	ns.AwaitSubscribers("key", managers)
 	before, began := commands(), time.Now()
 	time.Sleep(2 * time.Second) // measure the idle traffic
 	idle := float64(commands()-before-9) / time.Since(began).Seconds()
-	require.Less(t, idle, float64(managers*3*12), "commands a second while %d managers wait", managers)
+	votes := 1 // a second
+	if args == nil {
+		votes = 12 // the holder has announced nothing yet
+	}
+	require.Less(t, idle, float64(managers*3*12*votes), "commands a second while %d managers wait", managers)
 
 	before = commands()
 	for range releases {
@@ -375,7 +379,7 @@ func TestQuorumSubscribingManagerDoesNotCountAsPolling(t *testing.T) {
 // A manager receives release events once an ACL that denied its channels is corrected.
 func TestQuorumResubscribesWhenTheACLAllowsChannels(t *testing.T) {
 	harness.Parallel(t)
-	ns := harness.StartNodes(t, 3)
+	ns := harness.StartNodes(t, 3, harness.WithEvents...)
 	for _, c := range ns.Direct {
 		require.NoError(t, c.Do(ctx, "acl", "setuser", "locker", "on", ">secret", "~*", "+@all", "resetchannels").Err())
 	}

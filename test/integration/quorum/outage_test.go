@@ -414,7 +414,7 @@ func TestQuorumWithoutAMajority(t *testing.T) {
 	m := ns.Manager()
 	holder := harness.Acquire(t, m, "held", time.Minute)
 	waiter := m.Lock(ctx, "held", time.Minute)
-	harness.Eventually(t, "the waiter has been refused", func() bool { return inside.Of(m).Hears("held") == 3 })
+	ns.AwaitSubscribers("held", 1) // the waiter has been refused
 	ns.Servers[0].Kill()
 	ns.Servers[1].Kill()
 

@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -420,7 +419,7 @@ func TestQuorumExcludesAPlainRedlock(t *testing.T) {
 	waiter := m.Lock(ctx, "key", time.Minute)
 	_, err := m.TryLock(ctx, "key", time.Minute)
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
-	harness.Eventually(t, "the waiter is subscribed", func() bool { return inside.Of(m).Hears("key") == 3 })
+	ns.AwaitSubscribers("key", 1)
 	for _, node := range []int{0, 2} { // the waiter may already have node 1
 		require.NoError(t, ns.Direct[node].Del(ctx, "key").Err())
 	}

@@ -143,7 +143,7 @@ func TestSetNXFastPathNeedsNoINFOPermission(t *testing.T) {
 
 func TestSentinelClusterAndPlainClientsShareTokens(t *testing.T) {
 	harness.Parallel(t)
-	s := redistest.StartSentinels(t, 1, 1)
+	s := redistest.StartPatientSentinels(t, 1, 1)
 	asCluster := func(log *harness.LogBuffer) *redislock.LockManager {
 		client := redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
 		t.Cleanup(func() { _ = client.Close() })

@@ -183,7 +183,7 @@ func newGround(t *testing.T) *ground {
 			return server
 		}),
 		sentinels: sync.OnceValue(func() *redisserver.Sentinels {
-			sentinels, err := redisserver.StartSentinels(options("sentinels"), 1, 1)
+			sentinels, err := redisserver.StartPatientSentinels(options("sentinels"), 1, 1)
 			require.NoError(t, err)
 			t.Cleanup(sentinels.Kill)
 			return sentinels
@@ -350,7 +350,7 @@ func TestRequestThatALimiterRefusedWasNotSent(t *testing.T) {
 func TestReplicaOnlyClientGetsAClearError(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	s := redistest.StartSentinels(t, 1, 1)
+	s := redistest.StartPatientSentinels(t, 1, 1)
 	client := redis.NewUniversalClient(&redis.UniversalOptions{Addrs: s.Addrs(), MasterName: s.Name, ReadOnly: true})
 	t.Cleanup(func() { client.Close() })
 	m, err := redislock.NewLockManager(client)

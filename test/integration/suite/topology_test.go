@@ -81,7 +81,7 @@ func (on *topology) through(server *redistest.Server, change harness.Imitation) 
 }
 
 func startSentinels(t *testing.T, on *topology) {
-	sentinels := redistest.StartSentinels(t, 2, 3)
+	sentinels := redistest.StartPatientSentinels(t, 2, 3)
 	on.connect = func() []redis.UniversalClient { return []redis.UniversalClient{sentinels.Client(nil)} }
 	on.nodes = on.connect()
 }
@@ -91,7 +91,7 @@ var checklist = append([]redislock.Option{redislock.WithRestartGuard(time.Hour)}
 
 // startChecklist starts Sentinel with the settings of docs/redis.md, and skips the guard's first pause.
 func startChecklist(t *testing.T, on *topology) {
-	s := redistest.StartSentinels(t, 2, 3)
+	s := redistest.StartPatientSentinels(t, 2, 3)
 	for _, server := range append(s.Replicas, s.Master) {
 		node := s.Node(server)
 		for name, value := range map[string]string{"maxmemory-policy": "noeviction", "min-replicas-to-write": "1", "min-replicas-max-lag": "2"} {
