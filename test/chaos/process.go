@@ -81,11 +81,13 @@ func (e *episode) startWorker(slot int) error {
 	}
 	withoutEvents := 0
 	for m := range managers {
-		mode := redislock.KeyspaceAuto
+		mode := redislock.KeyspacePassive
 		if !e.listens(slot, m) {
 			mode = redislock.KeyspaceOff
+		} else if e.fault.listeners == oneManager {
+			mode = redislock.KeyspaceAuto
 		}
-		if mode == redislock.KeyspaceOff || e.flags == foreignFlags {
+		if mode == redislock.KeyspaceOff || (mode == redislock.KeyspacePassive && e.flags != eventFlags) {
 			withoutEvents++
 		}
 		load.Keyspace = append(load.Keyspace, mode)

@@ -10,8 +10,10 @@ import (
 	"github.com/redislock/redislock/internal/testsupport/redisserver"
 )
 
-// foreignFlags are the notifications that somebody else has switched on.
-const foreignFlags = "El$"
+const (
+	foreignFlags = "El$"  // the notifications that somebody else has switched on
+	eventFlags   = "Kgxe" // those that the library uses
+)
 
 // A server is a redis-server that records all it does in its append-only file.
 type server struct {

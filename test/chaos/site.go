@@ -67,9 +67,8 @@ func (e *episode) startSite() (site, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Managers leave foreign flags alone, and then hear no events. A fault that one manager has to hear of gets none.
-	if e.fault.listeners != oneManager && e.below(3) == 0 {
-		e.flags = foreignFlags
+	if e.fault.listeners != oneManager { // that one sets the flags itself
+		e.flags = []string{"", foreignFlags, eventFlags}[e.below(3)]
 	}
 	options := redisserver.Options{Dir: e.dir, Env: env, Args: recording(e.dir, e.flags)}
 	switch e.fault.on {
@@ -119,9 +118,9 @@ func (e *episode) leftover() (left []check.Leftover, err error) {
 	return left, nil
 }
 
-// checkFlags checks that the notification flags are unchanged if others had set them, or if no manager may use any.
+// checkFlags checks that the notification flags are unchanged, unless a manager has KeyspaceAuto.
 func (e *episode) checkFlags() {
-	if e.flags == "" && e.fault.listeners != noManager {
+	if e.fault.listeners == oneManager {
 		return
 	}
 	for _, master := range e.site.masters() {

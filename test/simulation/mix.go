@@ -24,6 +24,7 @@ type mix struct {
 	services []*service
 
 	prefix  string
+	flags   string        // for keyspace events, with which the servers start
 	polled  bool          // some managers poll
 	guarded bool          // all managers have a restart guard
 	forgets bool          // it is a guarded mix: see mix_guard.go
@@ -78,7 +79,7 @@ func (m *mix) prepare(seed uint64) {
 		lock.IdleCheckInterval = m.pace / 4
 	}
 	m.slow = pick(r, 0, 0.05, 0.3)
-	m.prefix = pick(r, "", "", "app:")
+	m.prefix, m.flags = pick(r, "", "", "app:"), flagsFor(seed)
 	m.polled = r.IntN(5) == 0
 	m.guarded = m.topology == inQuorum && r.IntN(2) == 0
 	if m.forgets {
@@ -125,7 +126,7 @@ func (m *mix) prepare(seed uint64) {
 func (m *mix) newServer(number int, ahead time.Duration) *server {
 	s := &server{
 		net: m.net, scripts: make(map[string]bool), number: number, cluster: m.cluster, ahead: ahead, started: -time.Hour,
-		lag: rand.New(rand.NewPCG(m.random.Uint64(), 0)),
+		lag: rand.New(rand.NewPCG(m.random.Uint64(), 0)), events: m.flags,
 	}
 	s.beginHistory()
 	w := &warden{mix: m, server: s}

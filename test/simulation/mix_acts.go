@@ -219,6 +219,11 @@ func (a *actor) waitLate() {
 	}
 	if a.answered(ctx, c, l, err) {
 		a.hold(c)
+		return
+	}
+	wasHeld := !l.ValidUntil().IsZero() // a Break can also hit a caller that the restart guard holds back
+	if unlocked := l.Unlock(); lost && wasHeld && !errors.Is(unlocked, redislock.ErrLost) {
+		a.mix.violation("known loss: %s was lost before Wait, and Unlock says: %v", c, unlocked)
 	}
 }
 

@@ -34,9 +34,9 @@ func (m *mix) startService(name string) *service {
 	if m.prefix != "" {
 		opts = append(opts, uses(redislock.WithPrefix)(m.prefix))
 	}
-	events := redislock.KeyspaceAuto
+	events := redislock.KeyspacePassive
 	maybe(2, func() redislock.Option {
-		events = pick(r, redislock.KeyspaceOff, redislock.KeyspacePassive, redislock.KeyspaceRequired)
+		events = pick(r, redislock.KeyspaceOff, redislock.KeyspaceAuto, redislock.KeyspaceRequired)
 		return uses(redislock.WithKeyspaceEvents)(events)
 	})
 	maybe(10, func() redislock.Option { return uses(redislock.WithMaxQueue)(2) })

@@ -31,6 +31,7 @@ func TestRegressionMixes(t *testing.T) {
 		1798700257, // a quorum counted a node as lacking a lock that it had got back
 		1799097229, // a slot's moves refused the cleanup of a campaign until the lease of its grant was over
 		1799116280, // a failover brought back a key whose expiry had been judged already
+		1799147154, // ReleaseValue freed a key between a claim's SET and its token
 	} {
 		scenario(playMix).passes(t, "TestMixes", seed)
 	}
