@@ -6,6 +6,8 @@
 // storage can. Every exclusive lock has a fencing token, [redislock.Lock.Token], that is higher than that of every
 // earlier holder. The storage remembers the highest token it has seen and refuses lower ones:
 //
+//	ctx, cancel := lock.Context(ctx) // a lost lock rolls back, so that the next holder can write
+//	defer cancel()
 //	tx, err := db.BeginTx(ctx, nil)
 //	…
 //	defer tx.Rollback()

@@ -66,7 +66,7 @@ func ExampleCheck() {
 	var manager *redislock.LockManager
 
 	pay := func(ctx context.Context) error {
-		tx, err := db.BeginTx(ctx, nil)
+		tx, err := db.BeginTx(ctx, nil) // a lost lock rolls back, so that the next holder can write
 		if err != nil {
 			return err
 		}
@@ -81,7 +81,7 @@ func ExampleCheck() {
 		return tx.Commit()
 	}
 	if err := manager.Do(context.Background(), "order:42", 10*time.Second, pay); err != nil {
-		fmt.Println("not paid:", err)
+		fmt.Println("perhaps not paid:", err) // the lock may have been lost during the commit, or after it
 	}
 }
 

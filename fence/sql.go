@@ -37,8 +37,9 @@ func Schema(d Dialect) string { return dialects[d].schema }
 // others do so implicitly: they, and the statements after them, are not fenced.
 //
 // From a successful Check until the end of tx, Check blocks in other transactions for the same resource, for as long as
-// the database allows or, except in SQLite, until ctx ends. A holder that is paused in the middle of a transaction
-// therefore keeps its successor waiting until the database ends the transaction: see
+// the database allows or, except in SQLite, until ctx ends. So begin tx with a context that ends with the lock: that
+// of [redislock.LockManager.Do] or [redislock.Lock.Context]. A process that is paused in the middle of a transaction
+// still keeps its successor waiting until the database ends the transaction: see
 // https://github.com/redislock/redislock/blob/main/docs/fencing.md for the setting.
 //
 // Database errors are returned unchanged. As with any statement that writes, they include deadlocks and serialization

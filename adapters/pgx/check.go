@@ -14,6 +14,9 @@ import (
 // Check is [fence.Check] for a transaction of pgx. It records token as the highest for the resource, or fails with
 // [fence.ErrStale] if the database has seen a higher one. Call it first in the transaction, and roll back if it fails.
 //
+// Until tx ends, it blocks the next holder's check. Unlike database/sql, pgx does not roll back when a context ends:
+// the program in this module's README shows how to end tx when the lock is lost.
+//
 // It uses the table that fence.Schema(fence.PostgreSQL) creates, and shares it with callers of fence.Check.
 func Check(ctx context.Context, tx pgx.Tx, resource string, token int64) error {
 	if tx == nil {

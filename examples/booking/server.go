@@ -60,6 +60,7 @@ func (s *server) locked(ctx context.Context, student string, fn func(token int64
 	lock := s.locks.Lock(ctx, "student:"+student, s.lease, redislock.WithWaitTimeout(s.wait))
 	result := lock.Wait()
 	if !result.OK() {
+		_ = lock.Unlock() // it may have been granted, and lost
 		return fmt.Errorf("%w: %w", errNoLock, result.Err)
 	}
 	defer func() {

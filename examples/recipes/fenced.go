@@ -10,9 +10,11 @@ import (
 	"github.com/redislock/redislock/fence"
 )
 
-// saveSQL writes to a database, unless a later holder has written. Create the table for
-// the check once, with the statement fence.Schema(fence.SQLite).
+// saveSQL writes to a database, unless a later holder has written. It needs the table
+// of fence.Schema(fence.SQLite).
 func saveSQL(ctx context.Context, db *sql.DB, lock *redislock.Lock, order, state string) error {
+	ctx, cancel := lock.Context(ctx) // a lost lock rolls back
+	defer cancel()
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err

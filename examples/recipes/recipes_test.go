@@ -463,8 +463,17 @@ func TestStaleHolderWritesNothing(t *testing.T) {
 	}
 	client := locks.Client()
 
-	slow, err := locks.Acquire(t.Context(), "order:42", time.Minute)
+	told, err := locks.Acquire(t.Context(), "order:42", time.Minute)
 	require.NoError(t, err)
+	locks.Lose("order:42")
+	<-told.Done()
+	require.ErrorIs(t, saveSQL(t.Context(), db, told, "42", "cancelled"), context.Canceled, "a transaction ends with its lock")
+
+	unaware := locks.Another()
+	slow, err := unaware.Acquire(t.Context(), "order:42", time.Hour)
+	require.NoError(t, err)
+	locks.CutOff(unaware)
+	defer locks.Reconnect(unaware)
 	locks.Lose("order:42")
 	next, err := locks.Acquire(t.Context(), "order:42", time.Minute)
 	require.NoError(t, err)

@@ -1,6 +1,8 @@
 package fence_test
 
 import (
+	"context"
+	"database/sql"
 	"syscall"
 	"testing"
 	"time"
@@ -38,9 +40,7 @@ func TestPgxReadmeProgramReportsAPaymentWhoseLockIsLostDuringCommit(t *testing.T
 		return err == nil
 	}, patience, 10*time.Millisecond)
 	locks := adaptertest.Manager(t, server.Client(nil))
-	info, err := locks.Inspect(ctx, adaptertest.ReadmePrefix+"wallet:ann")
-	require.NoError(t, err)
-	require.NoError(t, locks.Break(ctx, info.Key, info.Holders[0].ID))
+	breakLocks(t, locks, adaptertest.ReadmePrefix+"wallet:ann")
 	redistest.Await("context ended", 1, run)
 	require.NoError(t, gate.Rollback(ctx))
 
@@ -59,4 +59,20 @@ func TestPgxReadmeProgramReleasesItsLockOnSIGTERM(t *testing.T) {
 	run.Signal(syscall.SIGTERM)
 	require.ErrorContains(t, run.Wait(), "exit status 1", "nothing was paid")
 	require.Zero(t, server.Client(nil).Exists(ctx, adaptertest.ReadmePrefix+"wallet:ann").Val())
+}
+
+// The program hangs after its check, in a call that ignores the context.
+func TestPgxReadmeProgramFreesItsRowWhenItsLockIsBroken(t *testing.T) {
+	const afterCheck, key = "var cents int", adaptertest.ReadmePrefix + "wallet:ann"
+	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", afterCheck, `log.Print("hangs"); time.Sleep(time.Hour); `+afterCheck)
+	log, server := newPgxLog(t), redistest.Start(t)
+	run := program.Start(server.Addr, "", "DATABASE_URL="+log.pool.Config().ConnString())
+	defer run.Signal(syscall.SIGKILL)
+	redistest.Await("hangs", 1, run)
+
+	locks := adaptertest.Manager(t, server.Client(nil))
+	breakLocks(t, locks, key)
+	require.NoError(t, locks.Do(patient(t), key, time.Minute, func(ctx context.Context) error {
+		return commitFenced(ctx, log.DB, func(*sql.Tx) error { return nil })
+	}))
 }

@@ -38,6 +38,12 @@ func atEnd(stop func()) {
 }
 
 func TestMain(m *testing.M) {
+	if addr := os.Getenv(holderRedis); addr != "" {
+		if err := runHolder(addr); err != nil {
+			panic(err)
+		}
+		return
+	}
 	code := m.Run()
 	for _, stop := range slices.Backward(stops) {
 		stop()
