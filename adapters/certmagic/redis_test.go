@@ -113,21 +113,6 @@ func TestWrongPasswordIsLoggedAndWaitedOut(t *testing.T) {
 	require.NoError(t, <-outcome)
 }
 
-func TestCertificateIsObtainedOnceAcrossARestartOfRedis(t *testing.T) {
-	t.Parallel()
-	server, dir := adaptertest.Durable(t), t.TempDir()
-	begun, restarted := make(chan bool, 2), make(chan bool)
-	issuer := &authority{meanwhile: func(context.Context, int32) error { begun <- true; <-restarted; return nil }}
-	first := obtain(t, dir, adaptertest.Manager(t, server.Client(nil)), issuer)
-	<-begun
-	server.Kill()
-	second := obtain(t, dir, adaptertest.Manager(t, server.Client(nil)), issuer)
-	server.Run()
-	close(restarted)
-	require.NoError(t, errors.Join(<-first, <-second))
-	require.EqualValues(t, 1, issuer.asked.Load())
-}
-
 func TestCertificateIsObtainedOnceOnEachTopology(t *testing.T) {
 	adaptertest.OnEachTopology(t, func(t *testing.T, another adaptertest.Instances) {
 		dir, issuer := t.TempDir(), &authority{meanwhile: takes(100 * time.Millisecond)}

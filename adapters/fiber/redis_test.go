@@ -118,23 +118,6 @@ func TestWrongPasswordIsLoggedAndNotShown(t *testing.T) {
 	requireOrder(t, app, "1")
 }
 
-func TestLockOutlastsARestartOfRedis(t *testing.T) {
-	t.Parallel()
-	server := adaptertest.Durable(t)
-	begun, restarted := make(chan bool), make(chan bool)
-	s := &shop{work: func() { close(begun); <-restarted }}
-	app := s.start(adaptertest.Manager(t, server.Client(nil)))
-	var done sync.WaitGroup
-	done.Go(func() { requireOrder(t, app, "1") })
-	<-begun
-	server.Kill()
-	server.Run()
-	err := fiberlock.New(adaptertest.Manager(t, server.Client(nil)), 0).Lock(key)
-	close(restarted)
-	done.Wait()
-	require.ErrorIs(t, err, fiber.ErrConflict)
-}
-
 func TestRequestExecutesOnceOnEachTopology(t *testing.T) {
 	adaptertest.OnEachTopology(t, func(t *testing.T, another adaptertest.Instances) {
 		s := &shop{work: func() { time.Sleep(100 * time.Millisecond) }}

@@ -1,4 +1,5 @@
-// Package adaptertest gives the tests of the adapters their lock managers, on real servers.
+// Package adaptertest has the suite that judges every adapter that locks, [RequireContract], and gives the adapters' other
+// tests their lock managers and servers.
 package adaptertest
 
 import (
@@ -22,11 +23,16 @@ func Manager(t testing.TB, client redis.UniversalClient, opts ...redislock.Optio
 
 func closedWith(t testing.TB, manager *redislock.LockManager, err error) *redislock.LockManager {
 	t.Helper()
+	must(t, err)
+	t.Cleanup(func() { _ = manager.Close() })
+	return manager
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = manager.Close() })
-	return manager
 }
 
 // WrongPassword starts a server, and returns a client whose password it refuses until accept is called.

@@ -49,13 +49,6 @@ ignore_startup_parameters = extra_float_digits
 // socketURL lacks only the folder of the socket.
 const socketURL = "postgres:///postgres?user=postgres&sslmode=disable&host="
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // find returns the path of a program that Debian keeps in a folder outside most users' PATH.
 func find(t testing.TB, program, folder, debianPackage string) string {
 	t.Helper()
