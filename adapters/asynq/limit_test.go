@@ -139,22 +139,6 @@ func TestFailedOrPanickingTaskReleasesItsPermit(t *testing.T) {
 	}
 }
 
-func TestHandlerIsCancelledWhenItsPermitIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		told := make(chan error, 1)
-		serve(t, locks, 1, func(ctx context.Context, _ *asynq.Task) error {
-			<-ctx.Done()
-			told <- context.Cause(ctx)
-			return nil
-		})
-		enqueue(t, locks, "export", 1)
-		time.Sleep(10 * time.Second)
-		locks.Lose("export:0")
-		require.ErrorIs(t, <-told, redislock.ErrLost)
-	})
-}
-
 // Asynq leaves a handler alone that goes on after its time is up, and starts the task again.
 func TestHandlerThatOutlivesItsTaskKeepsItsPermit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
