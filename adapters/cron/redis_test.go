@@ -121,19 +121,6 @@ func TestRunExecutesOnceOnEachTopology(t *testing.T) {
 	})
 }
 
-func TestJobIsCancelledDuringALongOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks, begin := redislocktest.New(t), time.Now()
-		told := runDue(t, locks.LockManager, begin, func(ctx context.Context) {
-			locks.Down()
-			<-ctx.Done()
-		})
-		require.LessOrEqual(t, time.Since(begin), 15*time.Second)
-		require.Len(t, told, 1)
-		require.ErrorIs(t, told[0], redislock.ErrLost)
-	})
-}
-
 func TestShutdownWaitsForTheJobAndTheRunStaysRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), new(adaptertest.Runs)

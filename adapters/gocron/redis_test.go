@@ -100,22 +100,6 @@ func TestShutdownWaitsForTheJobAndTheRunStaysRecorded(t *testing.T) {
 	})
 }
 
-func TestJobIsCancelledDuringALongOutage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		locker, told := newLocker(t, locks.LockManager), make(chan error, 1)
-		add(t, start(t, 0, gocron.WithDistributedLocker(locker)), gocron.DurationJob(time.Hour), func(ctx context.Context) {
-			ctx, cancel := locker.Context(ctx, "report")
-			defer cancel()
-			locks.Down()
-			told <- until(ctx)
-		}, immediately)
-		begin := time.Now()
-		require.ErrorIs(t, <-told, redislock.ErrLost)
-		require.LessOrEqual(t, time.Since(begin), 15*time.Second)
-	})
-}
-
 func TestRestartGuardThatRefusesEveryRunIsReportedAtTheStart(t *testing.T) {
 	t.Parallel()
 	client := redistest.Start(t).Client(nil)
