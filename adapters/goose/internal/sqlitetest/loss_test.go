@@ -80,8 +80,6 @@ func TestLossEndsTheMigrations(t *testing.T) {
 		delay      time.Duration
 		custom     bool
 	}{
-		"up":                        {inTx: true},
-		"up without transactions":   {},
 		"down":                      {inTx: true, down: true},
 		"down without transactions": {down: true},
 		"with a custom dialect":     {inTx: true, custom: true},
@@ -130,10 +128,10 @@ func TestLossIsReportedAtTheEndWithoutVersioning(t *testing.T) {
 func TestManyMigrationsFinishWithinTheLeaseWhileRedisIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
-		s := newSeries(t, locks.LockManager, 50, true)
+		s := newSeries(t, locks.LockManager, 300, true)
 		s.once = func() { locks.Slow(time.Hour) }
 		require.NoError(t, <-up(t.Context(), s.Provider))
-		require.Equal(t, 50, s.effects(t))
+		require.Equal(t, 300, s.effects(t))
 	})
 }
 

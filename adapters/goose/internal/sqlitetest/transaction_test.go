@@ -11,6 +11,7 @@ import (
 	"github.com/pressly/goose/v3/database"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	gooselock "github.com/redislock/redislock/adapters/goose"
 	"github.com/redislock/redislock/redislocktest"
 )
@@ -55,5 +56,30 @@ func TestFailedCommitIsRolledBack(t *testing.T) {
 	require.NoError(t, err)
 	for range 2 {
 		require.ErrorContains(t, <-up(t.Context(), provider), "FOREIGN KEY")
+	}
+}
+
+// database/sql closes the rows before it commits, so goose alone applies such a migration.
+func TestMigrationMayLeaveItsRowsOpen(t *testing.T) {
+	for name, want := range map[string]error{"held": nil, "lost": redislock.ErrLost} {
+		t.Run(name, func(t *testing.T) {
+			db, locks := open(t), redislocktest.New(t)
+			seed := goose.NewGoMigration(1, &goose.GoFunc{RunTx: func(_ context.Context, tx *sql.Tx) error {
+				if want != nil {
+					locks.Lose(key)
+				}
+				rows, err := tx.Query("INSERT INTO shops VALUES (1) RETURNING id")
+				if err == nil {
+					rows.Next()
+				}
+				return err
+			}}, nil)
+			_, err := db.Exec("CREATE TABLE shops (id)")
+			require.NoError(t, err)
+			provider, err := gooselock.New(locks.LockManager, key).NewProvider(goose.DialectSQLite3, db, nil, goose.WithGoMigrations(seed))
+			require.NoError(t, err)
+			require.ErrorIs(t, <-up(t.Context(), provider), want)
+			require.NoError(t, db.QueryRow("SELECT 1 FROM shops, goose_db_version WHERE version_id = 1").Scan(new(int)))
+		})
 	}
 }
