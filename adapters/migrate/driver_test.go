@@ -11,6 +11,7 @@ import (
 	"github.com/golang-migrate/migrate/v4/database"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	migratelock "github.com/redislock/redislock/adapters/migrate"
 	"github.com/redislock/redislock/redislocktest"
 )
@@ -231,5 +232,61 @@ func TestOtherDriversWriteEachVersionAtOnceAndUnderTheirLock(t *testing.T) {
 			"lock", "2 dirty=false locked=true",
 		}, db.entries)
 		requireBothFree(t, locks, db.advisory)
+	})
+}
+
+// inEachKind runs test with a locked driver for PostgreSQL, and with one for another database.
+func inEachKind(t *testing.T, test func(t *testing.T, locks *redislocktest.Manager, db *journal, wrapped database.Driver)) {
+	for name, as := range map[string]func(*journal) database.Driver{
+		"PostgreSQL": func(db *journal) database.Driver { return &Postgres{db} },
+		"another":    func(db *journal) database.Driver { return db },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, db := redislocktest.New(t), &journal{advisory: newAdvisory()}
+				wrapped := migratelock.Wrap(as(db), locks.LockManager, "key", time.Minute)
+				require.NoError(t, wrapped.Lock())
+				defer wrapped.Close()
+				test(t, locks, db, wrapped)
+			})
+		})
+	}
+}
+
+func TestLossIsFoundBeforeTheDirtyMarkGoes(t *testing.T) {
+	inEachKind(t, func(t *testing.T, locks *redislocktest.Manager, db *journal, wrapped database.Driver) {
+		require.NoError(t, wrapped.SetVersion(1, true))
+		locks.Client().Del(t.Context(), "key") // no renewal is due
+		locks.Slow(time.Second)
+		ended := make(chan error)
+		go func() { ended <- wrapped.SetVersion(1, false) }()
+		time.Sleep(time.Second / 2)
+		_, dirty, _ := db.Version()
+		require.ErrorIs(t, <-ended, redislock.ErrLost)
+		require.True(t, dirty, "while Redis is asked")
+		require.NoError(t, wrapped.Unlock())
+		requireClean(t, db, 1)
+	})
+}
+
+func TestLossInAPauseIsFoundBeforeTheNextMigration(t *testing.T) {
+	inEachKind(t, func(t *testing.T, locks *redislocktest.Manager, db *journal, wrapped database.Driver) {
+		require.NoError(t, wrapped.SetVersion(1, true))
+		time.Sleep(12 * time.Second) // the pause falls between two renewals
+		require.NoError(t, wrapped.SetVersion(1, false))
+		locks.Client().Del(t.Context(), "key")
+		time.Sleep(time.Second)
+		require.ErrorIs(t, wrapped.SetVersion(2, true), redislock.ErrLost)
+		requireClean(t, db, 1)
+	})
+}
+
+func TestHundredsOfMigrationsFinishWithinTheLeaseWhileRedisIsSilent(t *testing.T) {
+	inEachKind(t, func(t *testing.T, locks *redislocktest.Manager, _ *journal, wrapped database.Driver) {
+		locks.Slow(time.Hour)
+		for version := 1; version <= 400; version++ {
+			require.NoError(t, wrapped.SetVersion(version, true))
+			require.NoError(t, wrapped.SetVersion(version, false))
+		}
 	})
 }

@@ -44,7 +44,7 @@ func serviceAt(path string, before func()) *service {
 }
 
 func (s *service) open() (database.Driver, error) {
-	return (&sqlite.Sqlite{}).Open("sqlite://" + s.path + "?_pragma=busy_timeout(60000)")
+	return (&sqlite.Sqlite{}).Open("sqlite://" + s.path + "?_pragma=busy_timeout(60000)&_pragma=synchronous(off)")
 }
 
 // An observed driver tells the service of each migration.
@@ -117,45 +117,6 @@ func TestInstanceThatWaitedTooLongCanTryAgain(t *testing.T) {
 		require.NoError(t, <-done)
 		require.ErrorIs(t, second.Up(), migrate.ErrNoChange)
 		require.ErrorIs(t, first.Up(), migrate.ErrNoChange)
-	})
-}
-
-func TestMigrationsEndOnceTheLockIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		s := newService(t, func() {
-			locks.Lose(key)
-			time.Sleep(time.Minute)
-		})
-		s.migrations = fstest.MapFS{"1_orders.up.sql": s.migrations["1_orders.up.sql"]} // for each that is left, migrate would leave a goroutine behind
-		m := s.start(t, locks.LockManager)
-		require.ErrorIs(t, m.Up(), redislock.ErrLost)
-		version, dirty, err := m.Version()
-		require.NoError(t, err)
-		require.EqualValues(t, 1, version)
-		require.False(t, dirty)
-		require.ErrorIs(t, m.Up(), migrate.ErrNoChange, "it goes on where it was")
-	})
-}
-
-func TestNoMigrationBeginsOnceTheLockIsLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		opened, err := newService(t, nil).open()
-		require.NoError(t, err)
-		db := migratelock.Wrap(opened, locks.LockManager, key, time.Second)
-		defer db.Close()
-		require.NoError(t, db.Lock())
-		require.NoError(t, db.SetVersion(1, true))
-		require.NoError(t, db.SetVersion(1, false))
-		locks.Lose(key)
-		time.Sleep(time.Minute)
-		require.ErrorIs(t, db.SetVersion(2, true), redislock.ErrLost)
-		version, dirty, err := db.Version()
-		require.NoError(t, err)
-		require.Equal(t, 1, version)
-		require.False(t, dirty)
-		require.NoError(t, db.Unlock())
 	})
 }
 
