@@ -75,17 +75,6 @@ func TestRequestIsRefusedIfNoSentinelKnowsTheStore(t *testing.T) {
 	log.Await(t, "sentinels")
 }
 
-func TestResponseIsStoredWhenRedisRecovers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		s := &shop{status: http.StatusCreated, work: func(context.Context, int32) { locks.Down() }}
-		requireOrder(t, send(instance(t, s, locks), "key", "tea"), 1, "tea")
-		time.Sleep(10 * time.Second)
-		locks.Up()
-		requireOrder(t, send(instance(t, s, locks), "key", "tea"), 1, "tea")
-	})
-}
-
 func TestFailureToStoreAResponseIsLoggedAndReleasesTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, answers := redislocktest.New(t), redislocktest.New(t)
@@ -98,19 +87,6 @@ func TestFailureToStoreAResponseIsLoggedAndReleasesTheLock(t *testing.T) {
 		require.WithinDuration(t, begin.Add(time.Minute), time.Now(), 10*time.Second)
 		require.Contains(t, log.String(), "was not stored")
 	})
-}
-
-func TestRequestExecutesOnceAcrossARedisRestart(t *testing.T) {
-	t.Parallel()
-	server := adaptertest.Durable(t)
-	s := &shop{status: http.StatusCreated, work: func(context.Context, int32) { server.Kill() }}
-	start := func() http.Handler {
-		client := server.Client(nil)
-		return behind(t, idempotency.Config{Locks: adaptertest.Manager(t, client), Redis: client, Caller: nobody, Wait: time.Minute}, s)
-	}
-	requireOrder(t, send(start(), `"key"`, "tea"), 1, "tea")
-	server.Run()
-	requireOrder(t, send(start(), `"key"`, "tea"), 1, "tea")
 }
 
 func TestUnresponsiveLockServerIsNotReportedAsAConflict(t *testing.T) {

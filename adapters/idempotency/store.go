@@ -152,11 +152,14 @@ func (x *exchange) remember(k key, a *answer) (forget func()) {
 	return func() { x.pending.CompareAndDelete(name, a) }
 }
 
-// recall returns the answer that this instance is trying to store for the key, or nil.
-func (x *exchange) recall(k key) *answer {
-	value, _ := x.pending.Load(x.name(x.caller, k.plain))
-	a, _ := value.(*answer)
-	return a
+// lookUp returns the key's answer, which is stored or which this instance is trying to store, or nil.
+func (x *exchange) lookUp(ctx context.Context, k key) (*answer, error) {
+	pending, _ := x.pending.Load(x.name(x.caller, k.plain)) // first, or it could be stored and forgotten between the two looks
+	a, err := x.find(ctx, x.caller, k.sought())
+	if a == nil {
+		a, _ = pending.(*answer)
+	}
+	return a, err
 }
 
 // keepTrying stores an answer if keep has failed with err. It gives up after a minute.

@@ -318,7 +318,14 @@ func TestOnlyASuccessIsReplayedAfterALostLock(t *testing.T) {
 						if runs.Add(1) > 1 {
 							return receipt(w, r)
 						}
-						locks.Lose(redislock.FromContext(r.Context()).Key())
+						key := redislock.FromContext(r.Context()).Key()
+						info, err := locks.Inspect(t.Context(), key)
+						if err == nil {
+							err = locks.Break(t.Context(), key, info.Holders[0].ID)
+						}
+						if err != nil {
+							t.Error(err)
+						}
 						<-r.Context().Done()
 						return c.then(w, r)
 					}))
