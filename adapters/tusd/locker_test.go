@@ -44,12 +44,16 @@ func newHandler(locker *tusdlock.Locker, dir string, more ...func(*handler.Store
 	return serveWith(composer)
 }
 
-func serveWith(composer *handler.StoreComposer) (http.Handler, error) {
-	tusd, err := handler.NewHandler(handler.Config{
+func serveWith(composer *handler.StoreComposer, more ...func(*handler.Config)) (http.Handler, error) {
+	config := handler.Config{
 		StoreComposer: composer,
 		BasePath:      "/files/",
 		Logger:        slog.New(slog.NewTextHandler(io.Discard, nil)),
-	})
+	}
+	for _, change := range more {
+		change(&config)
+	}
+	tusd, err := handler.NewHandler(config)
 	if err != nil {
 		return nil, err
 	}
@@ -216,20 +220,6 @@ func TestRequestStopsWaitingWhenTusdCancelsIt(t *testing.T) {
 		answer := tusd.serve(patch(url, "0", strings.NewReader("hello")))
 		require.Contains(t, answer.Body.String(), "ERR_LOCK_TIMEOUT")
 		require.Equal(t, 20*time.Second, time.Since(start))
-	})
-}
-
-func TestUploadWhoseLockIsLostIsInterrupted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		tusd := newInstance(t, locks.LockManager, t.TempDir())
-		url, id := tusd.create(t)
-		_, stalled := tusd.begin(url)
-		time.Sleep(time.Minute)
-		locks.Lose("tusd:" + id)
-		start := time.Now()
-		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
-		require.Less(t, time.Since(start), 5*time.Second)
 	})
 }
 

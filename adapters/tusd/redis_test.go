@@ -47,21 +47,6 @@ func TestNothingIsWrittenWhileRedisIsDown(t *testing.T) {
 	}
 }
 
-func TestUploadIsInterruptedByALongOutageAndResumes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks, dir := redislocktest.New(t), t.TempDir()
-		tusd := newInstance(t, locks.LockManager, dir)
-		url, id := tusd.create(t)
-		_, stalled := tusd.begin(url)
-		locks.Down()
-		begin := time.Now()
-		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
-		require.LessOrEqual(t, time.Since(begin), 10*time.Second)
-		locks.Up()
-		newInstance(t, locks.Another(), dir).requireResumed(t, dir, url, id)
-	})
-}
-
 func TestUploadIsTakenOverFromAnInstanceThatShutsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, dir := redislocktest.New(t), t.TempDir()

@@ -317,3 +317,45 @@ func TestApplicationCanRemoveAnUploadWhileARequestEnds(t *testing.T) {
 		require.Equal(t, http.StatusNoContent, (<-answer).Code)
 	})
 }
+
+// The bytes of the first request arrive after those of its successor, and before it learns of the loss.
+func TestLateWriteToFilestoreOnlyRepeatsBytes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		tusd, other := newInstance(t, locks.LockManager, dir), newInstance(t, locks.Another(), dir)
+		url, id := tusd.create(t)
+		client, stale := tusd.begin(url)
+		synctest.Wait()
+		locks.Client().Del(t.Context(), "tusd:"+id)
+		require.Equal(t, http.StatusNoContent, other.serve(patch(url, "5", strings.NewReader("wor"))).Code)
+		_, _ = client.Write([]byte("wo"))
+		require.NoError(t, client.Close())
+		require.Equal(t, "7", (<-stale).Header().Get("Upload-Offset"), "it has written")
+		requireContent(t, dir, id, "hellowor")
+	})
+}
+
+// No later request would run the hooks, and a viewer may keep the lock for as long as it likes.
+func TestCompleteUploadInFilestoreIsFinishedBesideAnotherHolder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		var composer *handler.StoreComposer
+		_, id := newInstance(t, locks.LockManager, dir, func(c *handler.StoreComposer) { composer = c }).create(t)
+		lock, err := composer.Locker.NewLock(id)
+		require.NoError(t, err)
+		require.NoError(t, lock.Lock(t.Context(), func() {}))
+		defer lock.Unlock()
+		upload, err := composer.Core.GetUpload(t.Context(), id)
+		require.NoError(t, err)
+		_, err = upload.WriteChunk(t.Context(), 0, strings.NewReader("helloworld"))
+		require.NoError(t, err)
+		info, err := upload.GetInfo(t.Context())
+		require.NoError(t, err)
+		require.EqualValues(t, 10, info.Offset)
+
+		locks.Lose("tusd:" + id)
+		locks.Hold("tusd:"+id, time.Hour)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, upload.FinishUpload(t.Context()))
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -96,13 +97,19 @@ func (u *s3Upload) send(to instance, r *http.Request) {
 
 func (u *s3Upload) loseLock() { u.locks.Lose("tusd:" + path.Base(u.url)) }
 
-// requireResumed sends what the store lacks, as a client does after an error.
-func (u *s3Upload) requireResumed() {
+func (u *s3Upload) offset() int {
 	u.Helper()
 	head := u.healthy.serve(request("HEAD", u.url, nil))
 	require.Equal(u, http.StatusOK, head.Code)
 	offset, err := strconv.Atoi(head.Header().Get("Upload-Offset"))
 	require.NoError(u, err)
+	return offset
+}
+
+// requireResumed sends what the store lacks, as a client does after an error.
+func (u *s3Upload) requireResumed() {
+	u.Helper()
+	offset := u.offset()
 	u.send(u.healthy, patch(u.url, strconv.Itoa(offset), bytes.NewReader(u.file[offset:])))
 	u.requireFinished()
 }
@@ -335,6 +342,80 @@ func TestS3UploadIsDiscardedAfterAStrayWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+// landsLate hangs until it is given up, and arrives d after that.
+func landsLate(d time.Duration) network {
+	return func(c call) error {
+		<-c.ctx.Done()
+		time.AfterFunc(d, func() { _ = c.apply() })
+		return c.ctx.Err()
+	}
+}
+
+// The client resumes with a KiB and pauses, so no later request would be under way when the write arrives.
+func TestS3WriteThatArrivesAfterItWasGivenUp(t *testing.T) {
+	for name, giveUp := range map[string]func(*s3Upload){
+		"tusd's grace ends": func(*s3Upload) {},
+		"the lock is lost":  func(u *s3Upload) { u.loseLock(); time.Sleep(time.Second) },
+	} {
+		for _, send := range [][2]int{{0, 2}, {0, 7}, {0, 52}, {3, 54}} {
+			t.Run(fmt.Sprint(name, send), func(t *testing.T) {
+				withS3Upload(t, func(u *s3Upload) {
+					u.send(u.healthy, u.patch(0, send[0]))
+					u.instance(fine.at("write", 1, landsLate(7*time.Second))).inBackground(u.patch(send[0], send[1]))
+					time.Sleep(time.Second)
+					giveUp(u)
+					offset := u.offset()
+					u.send(u.healthy, patch(u.url, strconv.Itoa(offset), bytes.NewReader(u.file[offset:offset+kib])))
+					time.Sleep(time.Minute)
+					u.requireResumed()
+				})
+			})
+		}
+	}
+	t.Run("and completes the upload", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			answers := u.instance(fine.at("write", 4, landsLate(2*time.Second))).inBackground(u.patch(0, 160))
+			time.Sleep(time.Second)
+			u.loseLock()
+			<-answers
+			u.requireFinished()
+		})
+	})
+	t.Run("on top of a successor's bytes", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.send(u.healthy, u.patch(0, 3))
+			stale := u.instance(fine.at("write", 1, landsLate(2*time.Second))).inBackground(u.patch(3, 54))
+			time.Sleep(time.Second)
+			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			u.send(u.healthy, u.patch(0, 1))
+			u.requireDiscarded(<-stale)
+		})
+	})
+}
+
+func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
+	t.Run("that is under way", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(0, 7))
+			time.Sleep(time.Second)
+			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			u.send(u.healthy, patch(u.url, "0", pacedBody{bytes.NewReader(u.file[:6*kib]), time.Second}))
+			require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+			u.requireResumed()
+		})
+	})
+	t.Run("that comes after a second loss", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			stale := u.instance(fine.at("write", 1, func(call) error { return io.ErrUnexpectedEOF })).inBackground(u.patch(0, 7))
+			time.Sleep(4 * time.Second)
+			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			u.send(u.healthy, u.patch(0, 20))
+			require.NotContains(u, (<-stale).Body.String(), "ERR_UPLOAD_DISCARDED")
+			u.requireResumed()
+		})
+	})
 }
 
 func TestS3CheckSparesAHealthyUpload(t *testing.T) {
