@@ -75,6 +75,8 @@ type site struct {
 	// The holder reaches the servers through its ways, and learns of no failover. The rival does.
 	holder, rival *redislock.LockManager
 	ways          []*redistest.Proxy
+	// managers gives each of the two another manager, with a client of its own. Only a site with Sentinel has it.
+	managers func(...redislock.Option) (holder, rival *redislock.LockManager)
 
 	// isolate begins or ends a partition, with the master and the holder on one side.
 	isolate func(bool)
@@ -131,10 +133,13 @@ func sentinel(t *testing.T, c setup) *site {
 	}
 
 	s.isolate = func(on bool) { silence(s.front, on) }
-	s.holder = newManager(t, clientOf(t, s.addWay(t, s.master).Addr), c.options...)
-	s.rival = newManager(t, servers.Client(func(o *redis.FailoverOptions) {
-		o.DialTimeout, o.ReadTimeout, o.MaxRetries = 5*time.Second, time.Second, -1
-	}), c.options...)
+	s.managers = func(opts ...redislock.Option) (holder, rival *redislock.LockManager) {
+		following := servers.Client(func(o *redis.FailoverOptions) {
+			o.DialTimeout, o.ReadTimeout, o.MaxRetries = 5*time.Second, time.Second, -1
+		})
+		return newManager(t, clientOf(t, s.addWay(t, s.master).Addr), opts...), newManager(t, following, opts...)
+	}
+	s.holder, s.rival = s.managers(c.options...)
 	s.rivalAt = func(heir *redisserver.Server) *redislock.LockManager {
 		return newManager(t, clientOf(t, heir.Addr), c.options...)
 	}

@@ -51,6 +51,8 @@ func table() []row {
 	waitToForce := says("failover.md", "only if none has happened 10 s after the cut. Do not wait longer: "+
 		"from 15 s on, renewed locks can be lost. If Sentinel refuses the command, repeat it")
 	brief := withTTL(ttl)
+	secondManager := says("failover.md", "give short locks a second manager, with its own client, the same `WithReplicas`, and a `maxTTL` of 3 s")
+	advised := mix{replicated, shortTTL, otherKey}
 	const wait = 3 * time.Second
 
 	return []row{
@@ -104,6 +106,13 @@ func table() []row {
 		{"stale token", says("fencing.md", "unlock, and acquire the lock again"), outranked(renew), outranked(acquireAgain)},
 		{"readers", says("limits.md", "Allow `+info`"), readLockReturns(), readLockReturns("+info")},
 		{"outage", says("failover.md", "a TTL of at least twice the outage"), failoverBeforeARenewal(outage * 5 / 4), inTime(failoverBeforeARenewal(2 * outage))},
+		{"short locks, pause", secondManager, mix{replicated, checklistTTL, otherKey}.waitsLong, inTime(advised.waitsLong)},
+		{"short locks, shared key", says("failover.md", "No program may use its keys with a longer TTL"),
+			mix{replicated, shortTTL, key}.masterDies, advised.masterDies},
+		{"short locks, partition", says("failover.md", "Keep the checklist's server settings"),
+			mix{noMinReplicas, shortTTL, otherKey}.masterIsCutOff, advised.masterIsCutOff},
+		compare("short locks, waking cut off", secondManager, wakesCutOff, sentinel,
+			setup{checklist: true, options: []redislock.Option{redislock.WithRestartGuard(shortTTL)}, ttl: shortTTL}, withTTL(shortTTL)),
 		{"slot moves back", says("failover.md", "wait `maxTTL` before you move the slot back"), slotMovesBack(0), slotMovesBack(ttl)},
 		{"two cluster failovers", says("failover.md", "four times `cluster-node-timeout`"), failoversToOneNode(0), failoversToOneNode(4 * downAfter)},
 		{"fresh replica", says("failover.md", "give the new master no fresh replica"),

@@ -30,13 +30,25 @@ type Sentinels struct {
 // own below Dir. Args and Env are for the master and the replicas; Args must not ask
 // for a password.
 func StartSentinels(o Options, replicas, sentinels int) (*Sentinels, error) {
+	s, err := StartPatientSentinels(o, replicas, sentinels)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.watch(); err != nil {
+		s.Kill()
+		return nil, fmt.Errorf("setting down-after-milliseconds: %w", err)
+	}
+	return s, nil
+}
+
+// StartPatientSentinels is StartSentinels for a test that wants no fail-over: the
+// sentinels give a server up only after a minute. To raise that time after
+// StartSentinels is too late if a busy machine stands still in between.
+func StartPatientSentinels(o Options, replicas, sentinels int) (*Sentinels, error) {
 	s := &Sentinels{Name: MasterName}
 	err := s.start(o, replicas, sentinels)
 	if err == nil {
 		err = until(s.complete)
-	}
-	if err == nil {
-		err = s.watch()
 	}
 	if err != nil {
 		s.Kill()

@@ -19,9 +19,20 @@ type Sentinels struct {
 // many sentinels.
 func StartSentinels(t testing.TB, replicas, sentinels int) *Sentinels {
 	t.Helper()
+	return startSentinels(t, redisserver.StartSentinels, replicas, sentinels)
+}
+
+// StartPatientSentinels is StartSentinels for a test that wants no failover, even if the machine stands still.
+func StartPatientSentinels(t testing.TB, replicas, sentinels int) *Sentinels {
+	t.Helper()
+	return startSentinels(t, redisserver.StartPatientSentinels, replicas, sentinels)
+}
+
+func startSentinels(t testing.TB, start func(redisserver.Options, int, int) (*redisserver.Sentinels, error), replicas, sentinels int) *Sentinels {
+	t.Helper()
 	NeedServer(t)
 	watch(t)
-	s, err := redisserver.StartSentinels(redisserver.Options{Dir: t.TempDir()}, replicas, sentinels)
+	s, err := start(redisserver.Options{Dir: t.TempDir()}, replicas, sentinels)
 	must(t, err)
 	t.Cleanup(s.Kill)
 	return &Sentinels{Sentinels: s, t: t}
