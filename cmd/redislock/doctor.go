@@ -456,35 +456,35 @@ func older(version, than string) bool {
 	return false
 }
 
+// events never finds a problem, because locks work without keyspace events.
 func (x *examination) events(ctx context.Context, name string, node *redis.Client) {
-	const flag = "notify-keyspace-events"
-	late := "a waiter notices another program's release or a deleted lock up to a second late"
-	if !x.queues() {
-		late = "a waiter notices another process's release only at its next try"
+	const check, setting, needed = "keyspace events", "notify-keyspace-events", "Kgxe"
+	without := "Without events, this library's releases are still handed over at once, but a waiter notices another program's " +
+		"release or a deleted lock only when it checks: once a second, and behind another program's holder at first every 100 ms"
+	if x.poll.on() {
+		without = "Without events, a waiter notices another process's release only at its next try"
 	}
-	settings, err := node.ConfigGet(ctx, flag).Result()
-	if err != nil {
-		x.add(name, "keyspace events", warning, "unknown, because CONFIG GET fails (%v). Without them, %s", err, late)
-		return
-	}
-	have, known := settings[flag]
-	if !known {
-		x.add(name, "keyspace events", warning, "the server has no setting %s. Without events, %s", flag, late)
-		return
-	}
+	settings, err := node.ConfigGet(ctx, setting).Result()
+	have, known := settings[setting]
 	missing := ""
-	for _, f := range "Kgxe" { // A includes all of these but K
+	for _, f := range needed { // A includes all of these but K
 		if !strings.ContainsRune(have, f) && (f == 'K' || !strings.Contains(have, "A")) {
 			missing += string(f)
 		}
 	}
-	if missing != "" {
-		remedy := "The library switches them on when a caller waits, if it may use CONFIG SET; or set them yourself"
-		if have != "" {
-			remedy = "By default the library leaves these flags alone, as another application may listen. Add the others if it can bear more events"
-		}
-		x.add(name, "keyspace events", warning, "%s is %q and lacks %q: %s. %s", flag, have, missing, late, remedy)
-		return
+	turnOn := fmt.Sprintf("To turn them on, run CONFIG SET %s %s, and put that value into the server's or the provider's settings", setting, have+missing)
+	switch {
+	case err != nil:
+		x.add(name, check, warning, "unknown, because CONFIG GET fails (%v). %s. To turn them on, add %s to %s in the server's or the provider's settings",
+			err, without, needed, setting)
+	case !known:
+		x.add(name, check, good, "the server has no setting %s. %s", setting, without)
+	case missing == "":
+		x.add(name, check, good, "%s is %q", setting, have)
+	case have == "":
+		x.add(name, check, good, "off. %s. %s", without, turnOn)
+	default:
+		x.add(name, check, good, "%s is %q and lacks %q. %s. %s. Another application that listens may then hear more events",
+			setting, have, missing, without, turnOn)
 	}
-	x.add(name, "keyspace events", good, "%s is %q", flag, have)
 }

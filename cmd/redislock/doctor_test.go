@@ -6,6 +6,7 @@ import (
 	"context"
 	"hash/crc32"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -257,7 +258,7 @@ func TestDoctorExaminesOnlyMastersThatServeASlot(t *testing.T) {
 
 func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 	t.Parallel()
-	sentinels := redistest.StartSentinels(t, 1, 1)
+	sentinels := startSentinels(t, 1, 1)
 	for flags, cluster := range map[string]bool{"": false, " --failover-cluster": true, "?route_randomly=true": true} {
 		a := newApp(lookup(nil), io.Discard, io.Discard)
 		require.NoError(t, a.rootCommand().ParseFlags(strings.Fields("--sentinel "+sentinels.Name+" -u "+sentinels.Addrs()[0]+flags)))
@@ -306,10 +307,31 @@ func TestDoctorWarnsOfWhatPollingLosesWithARenamedCommand(t *testing.T) {
 	}
 }
 
-func TestDoctorSaysHowLateWaitersAreWithoutEvents(t *testing.T) {
-	s, _, _ := serve(t)
-	says(t, findings(t, s, 0)["keyspace events"], warning, "or a deleted lock up to a second late", "The library switches them on")
-	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], warning, "only at its next try")
+func TestDoctorAcceptsAServerWithoutEventsAndSaysHowToTurnThemOn(t *testing.T) {
+	s, _, client := serve(t)
+	off := findings(t, s, 0)["keyspace events"]
+	says(t, off, good, "handed over at once", "once a second", "every 100 ms")
+	require.NotContains(t, off.Text, "switches them on")
+	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], good, "only at its next try")
+
+	advice := regexp.MustCompile(`CONFIG SET [^,]+`).FindString(off.Text)
+	require.NotEmpty(t, advice, off.Text)
+	tell(t, client, advice)
+	on := findings(t, s, 0)["keyspace events"]
+	says(t, on, good, "notify-keyspace-events is")
+	require.NotContains(t, on.Text, "Without events")
+
+	tell(t, client, "acl setuser default -config")
+	says(t, findings(t, s, 0)["keyspace events"], warning, "unknown", "add Kgxe to notify-keyspace-events")
+}
+
+func TestDoctorPromisesAQuorumAHandoverWithoutEvents(t *testing.T) {
+	t.Parallel()
+	flags := []string{"--quorum"}
+	for range 3 {
+		flags = append(flags, "-u", redistest.Start(t).Addr)
+	}
+	says(t, findings(t, nowhere(t), 0, flags...)["keyspace events"], good, "handed over at once")
 }
 
 func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {

@@ -73,19 +73,19 @@ func TestReadersAndPermitsShareAKey(t *testing.T) {
 	require.Regexp(t, `\n(catalog +shared +sh .*\n){2}(exports +2 of 2 permits +sh .*\n){2}$`, s.output(t, 0, "ls"))
 }
 
-func TestAChangeOfTheConfigurationIsLoggedAndCanBePrevented(t *testing.T) {
+func TestTheConfigurationIsChangedOnlyOnRequestAndThatIsLogged(t *testing.T) {
 	s, _, client := serve(t)
 	const setting = "notify-keyspace-events"
 	current := func() string { return client.ConfigGet(t.Context(), setting).Val()[setting] }
 	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
-	s.output(t, codeNotAcquired, "run", "--keyspace-events", "passive", "--wait", "3s", "key", "--", "true")
+	s.output(t, codeNotAcquired, "run", "--wait", "3s", "key", "--", "true")
 	require.Empty(t, current())
 
 	log := filepath.Join(t.TempDir(), "log")
-	s.script(t, `exec $REDISLOCK run key -- true 2>"$0"`, log)
+	s.script(t, `exec $REDISLOCK run --keyspace-events auto key -- true 2>"$0"`, log)
 	eventually(t, func() bool {
 		text, _ := os.ReadFile(log)
-		return strings.Contains(string(text), "--keyspace-events passive")
+		return strings.Contains(string(text), "--keyspace-events auto")
 	}, "it tells")
 	require.NotEmpty(t, current())
 }
@@ -136,8 +136,8 @@ func TestATrysOwnGrantIsNoConflict(t *testing.T) {
 func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {
 	const setting = "notify-keyspace-events"
 	s, _, client := serve(t, "--"+setting, "Ex")
-	says(t, findings(t, s, 0)["keyspace events"], warning, `lacks "Kge"`, "leaves these flags alone")
+	says(t, findings(t, s, 0)["keyspace events"], good, `lacks "Kge"`, "CONFIG SET notify-keyspace-events xEKge", "Another application")
 	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
-	s.output(t, codeNotAcquired, "run", "--wait", "3s", "key", "--", "true")
+	s.output(t, codeNotAcquired, "run", "--keyspace-events", "auto", "--wait", "3s", "key", "--", "true")
 	require.Equal(t, "xE", client.ConfigGet(t.Context(), setting).Val()[setting])
 }

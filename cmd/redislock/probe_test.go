@@ -74,9 +74,9 @@ func TestConnectionVariants(t *testing.T) {
 	secure, trusting := "127.0.0.1:"+port, " --cacert "+ours+".crt"
 	identified := " --cert " + ours + ".crt --key " + ours + ".key"
 	node := redistest.StartCluster(t, 3, 0).Addrs()[0]
-	sentinels := redistest.StartSentinels(t, 1, 1)
+	sentinels := startSentinels(t, 1, 1)
 	sentinel, named := sentinels.Addrs()[0], " --sentinel "+sentinels.Name
-	master := sentinels.Client(nil)
+	master := clientOf(t, sentinels.Master)
 	require.NoError(t, master.Do(t.Context(), "acl", "setuser", "app", "on", ">S3cret", "~*", "&*", "+@all").Err())
 
 	for name, c := range map[string]struct{ flags, auth, says string }{
@@ -132,11 +132,11 @@ func TestConnectionVariants(t *testing.T) {
 
 func TestSentinelMasterHasItsOwnPassword(t *testing.T) {
 	t.Parallel()
-	sentinels := redistest.StartSentinels(t, 1, 1)
+	sentinels := startSentinels(t, 1, 1)
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: sentinels.Addrs()[0]})
 	defer sentinel.Close()
 	require.NoError(t, sentinel.Set(t.Context(), sentinels.Name, "auth-pass", "S3cret").Err())
-	require.NoError(t, sentinels.Client(nil).ConfigSet(t.Context(), "requirepass", "S3cret").Err())
+	require.NoError(t, clientOf(t, sentinels.Master).ConfigSet(t.Context(), "requirepass", "S3cret").Err())
 
 	p := site("redis://:S3cret@"+sentinels.Addrs()[0]).start(t, "--sentinel", sentinels.Name, "ls")
 	p.output(codeUnreachable)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/internal/testsupport/redisserver"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -51,6 +52,22 @@ func serve(t *testing.T, args ...string) (site, *redistest.Server, *redis.Client
 	t.Parallel()
 	server := redistest.Start(t, args...)
 	return site("redis://" + server.Addr), server, server.Client(nil)
+}
+
+// startSentinels starts sentinels that begin no failover because a busy machine stalls the master.
+func startSentinels(t *testing.T, replicas, sentinels int) *redisserver.Sentinels {
+	t.Helper()
+	redistest.NeedServer(t)
+	s, err := redisserver.StartPatientSentinels(redisserver.Options{Dir: t.TempDir()}, replicas, sentinels)
+	require.NoError(t, err)
+	t.Cleanup(s.Kill)
+	return s
+}
+
+func clientOf(t *testing.T, server *redisserver.Server) *redis.Client {
+	client := redis.NewClient(&redis.Options{Addr: server.Addr})
+	t.Cleanup(redistest.Closer(client))
+	return client
 }
 
 // A process is a redislock that runs.

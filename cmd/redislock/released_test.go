@@ -21,7 +21,7 @@ func TestReleasedFlags(t *testing.T) {
 	const (
 		common = "url,u:stringArray=[] quorum:bool=false cluster:bool=false sentinel:string= json:bool=false " +
 			"tls:bool=false cacert:string= cert:string= key:string= prefix:string= quiet,q:bool=false failover-cluster:bool=false "
-		job = "ttl:duration=15s grace:duration=0 command,c:string= keyspace-events:string=auto poll:duration=0 restart-guard:duration=0 " +
+		job = "ttl:duration=15s grace:duration=0 command,c:string= keyspace-events:string=passive poll:duration=0 restart-guard:duration=0 " +
 			"replicas:int=0 "
 		run = job + "try,n:bool=false wait,w:duration=0 min-hold:duration=0 shared,s:bool=false exclusive,x:bool=false " +
 			"permits:int64=0 nonblock,n:bool=false nonblocking,n:bool=false nb,n:bool=false timeout,w:duration=0 " +

@@ -44,9 +44,9 @@ func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
 
 func TestTooFewReplicasAreNoConflict(t *testing.T) {
 	t.Parallel()
-	servers := redistest.StartSentinels(t, 1, 1)
-	client := servers.Node(servers.Master)
-	require.NoError(t, servers.Node(servers.Sentinels.Sentinels[0]).Do(t.Context(), "sentinel", "remove", servers.Name).Err())
+	servers := startSentinels(t, 1, 1)
+	client := clientOf(t, servers.Master)
+	require.NoError(t, clientOf(t, servers.Sentinels[0]).Do(t.Context(), "sentinel", "remove", servers.Name).Err())
 	s, patient := site(servers.Master.Addr), site(servers.Master.Addr+"?read_timeout=12s")
 	start := func(s site, line string) *process { return s.start(t, strings.Fields(line+" echo ran")...) }
 	fails := func(p *process, cause string) {

@@ -96,7 +96,7 @@ func TestDoctorReportsProblems(t *testing.T) {
 	all := findings(t, s, codeUnhealthy)
 	require.Equal(t, bad, all["eviction"].Level)
 	require.Equal(t, warning, all["persistence"].Level)
-	require.Contains(t, all["keyspace events"].Text, `"Kgxe"`)
+	require.Contains(t, all["keyspace events"].Text, "notify-keyspace-events Kgxe")
 	require.Empty(t, client.ConfigGet(t.Context(), "notify-keyspace-events").Val()["notify-keyspace-events"], "it changes nothing")
 
 	acl := func(rules ...any) {
@@ -142,7 +142,7 @@ func TestTopologies(t *testing.T) {
 	})
 	t.Run("sentinel", func(t *testing.T) {
 		t.Parallel()
-		sentinels := redistest.StartSentinels(t, 1, 1)
+		sentinels := startSentinels(t, 1, 1)
 		args := []string{"--sentinel", sentinels.Name, "--url", "redis://" + sentinels.Addrs()[0]}
 		check(t, "replicas (1)", args...)
 		check(t, "replicas (1)", append(args, "--failover-cluster")...)

@@ -21,7 +21,7 @@ func TestSingleChildKeepsSignalsFromTheJobsOfADaemon(t *testing.T) {
 	for _, command := range []string{"run", "lead"} {
 		for name, sig := range map[string]syscall.Signal{"HUP": syscall.SIGHUP, "TERM": syscall.SIGTERM, "USR1": syscall.SIGUSR1} {
 			file := filepath.Join(t.TempDir(), "go on")
-			p := s.start(t, command, "--single-child", "--ttl", "3h", "--grace", "1h", "key", "--", "sh", "-c", daemon, file, name, job)
+			p := s.start(t, command, "--single-child", "--ttl", "3h", "--grace", "1h", "--leftover-wait", "1h", "key", "--", "sh", "-c", daemon, file, name, job)
 			require.Equal(t, "ready", p.line())
 			p.signal(sig)
 			require.Equal(t, "daemon", p.line(), name)
