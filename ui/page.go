@@ -32,6 +32,8 @@ type Page struct {
 	history  history
 	reader   reader
 	looks    map[string]*look // by key
+
+	refusedUntil time.Time // the restart guard holds back some or all new locks until then
 }
 
 var _ redislock.Attacher = (*Page)(nil)
@@ -87,7 +89,7 @@ func (p *Page) Attach(m *redislock.LockManager) (detach func()) {
 	}
 }
 
-// Observe records handovers, losses and deadlocks. The manager calls it.
+// Observe records handovers, losses, deadlocks and refusals by the restart guard. The manager calls it.
 func (p *Page) Observe(e redislock.Event) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -102,6 +104,8 @@ func (p *Page) Observe(e redislock.Event) {
 		p.remember(e)
 	case e.Kind == redislock.EventFailed && errors.Is(e.Err, redislock.ErrDeadlock):
 		p.remember(e)
+	case e.Kind == redislock.EventFailed:
+		p.noteRefusal(e)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -32,6 +33,8 @@ type reader struct {
 	graph   *survey.Graph   // read along with latest
 	failure error           // why there is no newer reading
 	changed chan struct{}   // closed and replaced after each reading
+
+	pausedUntil time.Time // see readPause
 }
 
 // latest returns the newest reading (or nil), a channel that is closed on the next update, and the error that prevented
@@ -88,12 +91,17 @@ func (p *Page) read(idle bool) {
 	m, err := p.manager()
 	var r *survey.Reading
 	var g *survey.Graph
+	var pausedUntil time.Time
+	pauseErr := err
 	if err == nil {
+		var pause sync.WaitGroup // alongside, so that a Redis that hangs is waited for only once
+		pause.Go(func() { pausedUntil, pauseErr = readPause(ctx, m) })
 		r = p.reader.survey.Read(ctx, m, p.pattern)
 		if len(r.Locks) == 0 {
 			err = r.Err
 		}
 		g = survey.ReadGraph(ctx, m, r, p.chosen())
+		pause.Wait()
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -106,22 +114,38 @@ func (p *Page) read(idle bool) {
 		before = now
 	}
 	p.reader.ended = now
+	if pauseErr == nil {
+		p.reader.pausedUntil = pausedUntil
+	}
 	if err == nil {
 		took := now.Sub(began)
 		r.At, r.Took = now, took // with the graph: browsers tell from these when the next reading is due
 		p.reader.due = later(p.reader.due, now.Add((readingShare-1)*min(took, p.reader.took)))
 		p.reader.took = took
 		p.reader.latest, p.reader.graph = r, g
+		p.refusedUntil = later(p.refusedUntil, heldBackUntil(r))
+		if idle { // the previous reading is too old to give a rate
+			r.Since = 0
+		}
 		for t := now; !t.Before(before); t = t.Add(-slotTime) { // includes slots that had no reading
 			s := p.history.at(t)
 			s.Waiting = atLeast(s.Waiting, r.Waiting)
-			if !idle && r.Since > 0 { // otherwise the previous reading is too old or too recent to give a rate
-				s.Handovers = atLeast(s.Handovers, float64(r.Handovers)/r.Since.Seconds())
+			if rate := handoverRate(r); rate != nil {
+				s.Handovers = atLeast(s.Handovers, *rate)
 			}
 		}
 	}
 	close(p.reader.changed)
 	p.reader.changed = make(chan struct{})
+}
+
+// handoverRate returns the handovers per second since the previous reading, or nil if there was none.
+func handoverRate(r *survey.Reading) *float64 {
+	if r.Since <= 0 {
+		return nil
+	}
+	rate := float64(r.Handovers) / r.Since.Seconds()
+	return &rate
 }
 
 // chosen reports whether any viewer has chosen a key.

@@ -97,6 +97,8 @@ type view struct {
 	Locks      int            `json:"locks"`
 	Waiting    int            `json:"waiting"`
 	Contended  int            `json:"contended"`
+	Handovers  *float64       `json:"handovers,omitempty"` // see handoverRate
+	Guard      *guardPause    `json:"restart_guard,omitempty"`
 	Found      int            `json:"found"`
 	Rows       []survey.State `json:"rows"`
 	Longest    *survey.State  `json:"longest,omitempty"`            // see longest
@@ -111,9 +113,10 @@ type view struct {
 // A detail is the state of the key that a viewer has chosen.
 type detail struct {
 	survey.State
-	Failure string `json:"failure,omitempty"`
-	Chain   []link `json:"chain,omitempty"` // see chainFrom
-	Circle  bool   `json:"circle,omitempty"`
+	Failure  string `json:"failure,omitempty"`
+	Unlisted bool   `json:"unlisted,omitempty"` // the failure is errNotListed
+	Chain    []link `json:"chain,omitempty"`    // see chainFrom
+	Circle   bool   `json:"circle,omitempty"`
 }
 
 func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure error) *view {
@@ -125,6 +128,7 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	if r != nil {
 		v.At, v.Took = r.At.UnixMilli(), r.Took.Seconds()
 		v.Locks, v.Waiting, v.Contended = len(r.Locks), r.Waiting, r.Contended
+		v.Handovers = handoverRate(r)
 		if r.Err != nil {
 			v.Missing = messageOf(r.Err)
 		}
@@ -145,12 +149,13 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	case w.key != "":
 		v.Key = p.detailOf(ctx, w.key, g)
 	case w.display != "" && r != nil:
-		v.Key = &detail{State: survey.State{Key: w.display}, Failure: errNotListed.Error()}
+		v.Key = &detail{State: survey.State{Key: w.display}, Failure: errNotListed.Error(), Unlisted: true}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now() // only here, as the chosen key may have taken seconds
 	v.Now, v.Plots = now.UnixMilli(), p.history.plots(now, v.Own != nil)
+	v.Guard = p.pauseAt(now)
 	v.Mishaps = slices.Clone(p.mishaps)
 	slices.Reverse(v.Mishaps)
 	return v

@@ -28,7 +28,11 @@ type view struct {
 	Rows           []survey.State
 	Deadlocks      []string `json:"possible_deadlocks"`
 	Longest        *survey.State
-	Key            *struct {
+	Guard          *struct {
+		Left    float64 `json:"left_seconds"`
+		AllKeys bool    `json:"all_keys"`
+	} `json:"restart_guard"`
+	Key *struct {
 		survey.State
 		Failure string
 		Chain   []struct {

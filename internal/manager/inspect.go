@@ -9,17 +9,22 @@ import (
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
 )
 
 // Inspect returns who holds a key, and who waits for it.
 func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error) {
-	if err := m.CheckKey(ctx, key); err != nil {
-		return inspect.Info{}, m.NewError(lock.CallInspect, m.KeyOf(key), err)
+	inRedis, err := m.KeyOf(key), m.CheckKey(ctx, key)
+	if key == protocol.PauseKey && ctx != nil { // the restart guard's pause is the same for all prefixes
+		inRedis, err = key, nil
 	}
-	a := m.inspect(ctx, true, m.KeyOf(key))[0]
+	if err != nil {
+		return inspect.Info{}, m.NewError(lock.CallInspect, inRedis, err)
+	}
+	a := m.inspect(ctx, true, inRedis)[0]
 	if a.err != nil {
-		return inspect.Info{}, m.NewError(lock.CallInspect, m.KeyOf(key), a.err)
+		return inspect.Info{}, m.NewError(lock.CallInspect, inRedis, a.err)
 	}
 	return a.info, nil
 }

@@ -3,6 +3,7 @@
 package survey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -26,6 +27,8 @@ type Lock struct {
 	// Leader reports that the holder is a leader (see LockManager.Lead) and that others stand by, which may go on for
 	// ever. It is known 2 s after the election.
 	Leader bool
+
+	acquired, ends time.Time // by the server's clock; see Orders
 }
 
 // ListedHolders is how many holders an Info lists at most.
@@ -65,9 +68,10 @@ type Reading struct {
 // concurrent use.
 type Survey struct {
 	holders map[holding]sighting
-	lines   map[string]bool // keys that were waited for
-	last    time.Time       // when the last reading was complete
-	whole   time.Time       // when the last reading without errors began
+	lines   map[string]bool      // keys that were waited for
+	ends    map[string]time.Time // see endOf
+	last    time.Time            // when the last reading was complete
+	whole   time.Time            // when the last reading without errors began
 }
 
 // A holding identifies a holder of a key. IDs alone do not: all locks with WithValue have the same.
@@ -75,9 +79,9 @@ type holding struct{ key, id string }
 
 // A sighting records what is known of a holder.
 type sighting struct {
-	// first and last are when the readings that saw it began. Holders that were first seen together thus have exactly
-	// the same age, and keep their order in a table.
+	// first and last are when the readings that saw it began.
 	first, last  time.Time
+	acquired     time.Time // by the server's clock; the same for holders that were first seen together without an age
 	notBefore    time.Time // when it was last seen not to hold the key, by the server's clock; zero: never
 	asked, leads bool      // see markLeaders
 }
@@ -90,19 +94,25 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 	r := &Reading{}
 	began := time.Now()
 	holders, lines := make(map[holding]sighting, len(s.holders)), make(map[string]bool)
+	ends := make(map[string]time.Time, len(s.ends))
 	var failures []error
+	var serverBegan time.Time
 	for info, err := range m.Locks(ctx, pattern) {
 		if err != nil {
 			failures = append(failures, err)
 			continue
 		}
-		l := Lock{Info: info}
+		if serverBegan.IsZero() {
+			serverBegan = info.At
+		}
+		l := Lock{Info: info, acquired: never, ends: steady(s.ends[info.Key], endOf(info), leaseSlack)}
+		ends[info.Key] = l.ends
 		l.For, l.AtLeast = HeldFor(info)
 		for _, p := range info.Holders {
 			of := holding{info.Key, p.ID}
 			seen, known := s.holders[of]
 			if !known {
-				seen.first = began
+				seen.first, seen.acquired = began, cmp.Or(p.Since, serverBegan)
 				if !s.whole.IsZero() {
 					seen.notBefore = info.At.Add(-time.Since(s.whole))
 				}
@@ -113,7 +123,10 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 			if p.Since.IsZero() {
 				l.For = max(l.For, began.Sub(seen.first))
 			} else {
-				seen.notBefore = p.Since
+				seen.notBefore, seen.acquired = p.Since, steady(seen.acquired, p.Since, acquiredSlack)
+			}
+			if seen.acquired.Before(l.acquired) {
+				l.acquired = seen.acquired
 			}
 			if info.Mode == redislock.Exclusive {
 				l.NotBefore = seen.notBefore
@@ -146,6 +159,6 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 	} else {
 		s.whole = began
 	}
-	s.holders, s.lines, s.last = holders, lines, r.At
+	s.holders, s.lines, s.ends, s.last = holders, lines, ends, r.At
 	return r
 }

@@ -1,6 +1,7 @@
 package browsertest
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"strings"
@@ -8,14 +9,18 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	redislockui "github.com/redislock/redislock/ui"
 )
 
 const (
-	dialog  = `document.querySelector("#breaking")`
-	failure = `document.querySelector("#breaking[open] #breaking-failure")`
+	dialog   = `document.querySelector("#breaking")`
+	failure  = `document.querySelector("#breaking[open] #breaking-failure")`
+	progress = `document.querySelector("#breaking[open] #breaking-progress")`
 )
 
 func TestBreakBehindBasicAuthentication(t *testing.T) {
@@ -76,14 +81,108 @@ func TestOnlyABreakThatHappenedClosesTheDialog(t *testing.T) {
 		s.click("#keep")
 	}
 
-	// The answer comes when the dialog asks about another lock.
+	// A proxy gives up.
+	answers <- http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "upstream timeout", http.StatusGatewayTimeout)
+	})
 	s.submitBreak(token)
+	s.shows(failure, "unknown whether the lock was broken")
 	s.click("#keep")
+
+	// Back closes the dialog, unless an answer is still to come.
 	s.choose("order:43")
 	s.click("#chosen .grave")
+	s.text(`history.back(), ""`)
+	s.opened("order:42")
+	s.until("!" + dialog + ".open")
+	s.choose("order:43")
+	s.submitBreak(token)
+	s.text(`history.back(), ""`)
+	s.opened("order:42")
 	answers <- s.page
-	s.until("!" + rowOf("order:42"))
-	require.Equal(t, "true", s.text("String("+dialog+".open)"))
+	s.shows(progress, "^You broke the lock of billing")
+	s.until("!" + rowOf("order:43"))
+}
+
+// slowBreaks is a hook of the page's client that holds back each break until it is closed.
+type slowBreaks chan struct{}
+
+func (slowBreaks) DialHook(next redis.DialHook) redis.DialHook { return next }
+
+func (h slowBreaks) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+	return func(ctx context.Context, cmd redis.Cmder) error {
+		h.delay(cmd)
+		return next(ctx, cmd)
+	}
+}
+
+func (h slowBreaks) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		h.delay(cmds...)
+		return next(ctx, cmds)
+	}
+}
+
+func (h slowBreaks) delay(cmds ...redis.Cmder) {
+	for _, cmd := range cmds {
+		if strings.Contains(fmt.Sprintf("%s", cmd.Args()), "it hangs") { // the reason
+			<-h
+		}
+	}
+}
+
+func TestSlowBreakTellsItsProgressAndOutcome(t *testing.T) {
+	s := newScene(t)
+	page, err := redislockui.New(redislockui.WithBreak(token))
+	require.NoError(t, err)
+	client, slow := s.redis.Client(nil), make(slowBreaks)
+	client.AddHook(slow)
+	m, err := redislock.NewLockManager(client, redislock.WithObserver(page))
+	require.NoError(t, err)
+	defer m.Close()
+	defer close(slow)
+	s.hold("billing", "order:42")
+	s.do(chromedp.Navigate(serve(t, page).URL + "/?key=order:42"))
+
+	// The break is sent, and Redis does not confirm it.
+	s.click("#chosen .grave")
+	require.Regexp(t, "^true true Breaking the lock", s.text(`(f => (f.reason.value = "it hangs", f.token.value = "`+token+`", f.requestSubmit(),
+		[...f.querySelectorAll("button")].map(b => b.disabled).join(" ") + " " + `+progress+`?.textContent))(`+dialog+`.querySelector("form"))`))
+	s.text(dialog + `.close(), ""`) // as a second Escape does
+	s.shows(failure, "^It is unknown whether the lock was broken")
+	require.Equal(t, "Close false", s.text(`(b => b.textContent + " " + b.disabled)(document.querySelector("#keep"))`))
+	s.accessible()
+
+	// Redis does not even tell who holds the lock, so no break is sent.
+	s.redis.Freeze()
+	defer s.redis.Thaw()
+	s.submit("it still hangs", token)
+	s.shows(failure, "^The lock was not broken")
+	s.noComplaints()
+}
+
+func TestBreakWithTheKeyboardAlone(t *testing.T) {
+	s := newScene(t)
+	locks := s.holdMany(90)
+	s.do(chromedp.EmulateViewport(1024, 768), chromedp.Navigate(s.url+"?sort=key"))
+	s.until(rowOf("order:0089"))
+	s.text(rowOf("order:0065") + `.querySelector(".key").focus(), ""`)
+	s.do(chromedp.KeyEvent("\t"), chromedp.KeyEvent(kb.Enter))
+	s.opened("order:0066")
+	s.do(chromedp.KeyEvent("\t\t"))
+	require.Equal(t, "Break…", s.text("document.activeElement.textContent"))
+	s.do(chromedp.KeyEvent(kb.Enter))
+	s.until(dialog + ".open")
+	s.text(dialog + `.querySelector("form").token.value = "` + token + `", ""`) // the driver cannot type all of its letters
+	s.do(chromedp.KeyEvent("it hangs" + kb.Enter))
+	s.shows(chosen, "You broke the lock of billing")
+	require.ErrorIs(t, locks[66].Unlock(), redislock.ErrLost)
+
+	next := `document.activeElement.textContent === "order:0067" && ` + inView("document.activeElement")
+	s.until("!" + rowOf("order:0066") + " && " + next)
+	s.do(chromedp.KeyEvent(kb.Escape))
+	s.until(chosen + ".hidden && " + next)
+	s.noComplaints()
 }
 
 func TestBreakDialogSpeaksToAnOperator(t *testing.T) {

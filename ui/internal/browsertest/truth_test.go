@@ -3,6 +3,8 @@ package browsertest
 import (
 	"fmt"
 	"net/http"
+	"net/url"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/ui/survey"
 )
 
 const (
@@ -40,7 +43,8 @@ func TestFrozenRedisIsNotShownAsLive(t *testing.T) {
 	s.noComplaints()
 }
 
-// The events and the browser's clock are imitations, so that the test decides how much time passes.
+// The events and the browser's clock are imitations, so that the test decides how much time passes. The plot's last
+// slot has a peak above the newest reading.
 func TestStateFollowsTheAgeOfTheReading(t *testing.T) {
 	s := newScene(t)
 	s.do(chromedp.Navigate(s.url))
@@ -54,8 +58,8 @@ func TestStateFollowsTheAgeOfTheReading(t *testing.T) {
 	s.click("#pause")
 	s.do(chromedp.EmulateViewport(320, 568))
 	event := func(at, now int, took float64) {
-		s.text(fmt.Sprintf(`stream.onmessage({data: JSON.stringify({at: %d, now: %d, took_seconds: %v, locks: 0, waiting: 0, found: 0,
-			plots: {end: 0, step: 5000, waiting: [39], handovers: [0]}})}), ""`, at, now, took))
+		s.text(fmt.Sprintf(`stream.onmessage({data: JSON.stringify({at: %d, now: %d, took_seconds: %v, locks: 0, waiting: 39, found: 0,
+			plots: {end: 0, step: 5000, waiting: [57], handovers: [0]}})}), ""`, at, now, took))
 	}
 	after := func(d time.Duration, wantState, wantAge, wantPlot string) {
 		t.Helper()
@@ -105,6 +109,8 @@ func TestSuggestedSearchWorksUnderAPrefix(t *testing.T) {
 	s.shows(`document.querySelector("#found")`, "^2 found")
 	s.do(chromedp.Navigate(s.url + "?search=shop:order:1*"))
 	s.shows(`document.querySelector("#found")`, "^1 found")
+	s.do(chromedp.Navigate(s.url + "?search=*:1"))
+	s.shows(`document.querySelector("#none")`, "only at the end of a word")
 }
 
 func TestListSaysThatItEnds(t *testing.T) {
@@ -149,4 +155,56 @@ func TestLockOpenedWithoutTheServerCanBeClosed(t *testing.T) {
 	require.Equal(t, "order:42Close", s.text(chosen+".textContent"))
 	s.click("#chosen header button")
 	s.until(chosen + ".hidden")
+	s.search("parcel")
+	s.shows(`document.querySelector("#found")`, "not searched")
+	site.comeBack()
+	s.shows(`document.querySelector("#found")`, "^0 found")
+}
+
+const guard = `document.querySelector("#guard:not([hidden])")`
+
+// The page's own manager has no guard, as in "redislock serve".
+func TestPauseIsShownWithTriesAlone(t *testing.T) {
+	s := newScene(t, redislock.WithPrefix("shop:"))
+	s.do(chromedp.Navigate(s.url))
+	s.shows(state, "^live$")
+	_, err := s.process("cron", redislock.WithPrefix("shop:"), redislock.WithRestartGuard(time.Hour)).TryLock(t.Context(), "invoices", time.Minute)
+	require.ErrorContains(t, err, "restart guard")
+	s.shows(guard, `holds new locks back for another (1h0m|5\dm\d+s), until \d\d:`)
+	s.shows(state, "held back")
+	s.shows(`document.querySelector("#none")`, "restart guard")
+	s.accessible()
+
+	s.hold("billing", "shop:order:42")
+	s.process("cron").Lock(t.Context(), "order:42", time.Hour)
+	s.choose("shop:order:42")
+	s.shows(chosen, "1 waiting")
+	s.click("#chosen .grave")
+	require.Contains(t, s.text(dialog+".innerText"), "pause goes on")
+	require.NotContains(t, s.text(dialog+".innerText"), "gets the lock")
+	s.noComplaints()
+}
+
+func TestOpenLockKeepsItsLastStateInAnOutage(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "order:42")
+	s.hold("web", "order:43")
+	s.queue("order:42", 2)
+	s.do(chromedp.Navigate(s.url))
+	s.choose("order:42")
+	s.shows(chosen, "billing.*2 waiting.*shipping")
+	s.redis.Freeze()
+	s.shows(chosen, `Stale.*its state at \d\d:.*billing.*2 waiting.*shipping`)
+	s.accessible()
+	s.choose("order:43") // of which only its row is known
+	s.shows(chosen, `Stale.*web.*Nobody is waiting`)
+	s.redis.Thaw()
+	s.shows(chosen, "^order:43CloseHeld exclusively")
+	s.noComplaints()
+}
+
+func TestFreeKeyThatIsShortenedIsExplained(t *testing.T) {
+	s := newScene(t)
+	s.do(chromedp.Navigate(s.url + "?key_display=" + url.QueryEscape(survey.Display(strings.Repeat("k", 1000)))))
+	s.shows(chosen, "No listed lock has this key")
 }

@@ -104,10 +104,10 @@ func TestRowsThatChangeKeepScrollFocusAndSelection(t *testing.T) {
 	require.Equal(t, "order:0040", s.text(firstKey+".textContent"))
 	require.Equal(t, "900 "+holder, s.text(`scrollY + " " + `+selected))
 
-	// Another row passes it, and takes the focus along. A figure that appears moves nothing.
-	s.text(rowOf("order:0050") + `.querySelector(".key").focus({preventScroll: true}), ""`)
-	s.queue("order:0050", 2)
-	s.shows(firstKey, "order:0050")
+	// Another row passes it, and takes the focus along. It was not in view, so nothing moves; nor for a figure that appears.
+	s.text(rowOf("order:0080") + `.querySelector(".key").focus({preventScroll: true}), ""`)
+	s.queue("order:0080", 2)
+	s.shows(firstKey, "order:0080")
 	s.shows(`document.querySelector("#figures")`, "Longest hold")
 	require.Equal(t, "900 true "+holder, s.text(`[scrollY, document.activeElement === `+firstKey+`, `+selected+`].join(" ")`))
 	s.noComplaints()
@@ -175,4 +175,61 @@ func TestNewSortAppliesUnderThePointer(t *testing.T) {
 	s.queue("order:0004", 3)
 	s.shows(rowOf("order:0004"), "3$")
 	require.Equal(t, "order:0003", s.text(firstKey+".textContent"), "an update moves no row under the pointer")
+}
+
+func TestLocksOfOneBatchKeepTheirPlaces(t *testing.T) {
+	s := newScene(t)
+	s.holdMany(500)
+	require.Eventually(t, func() bool {
+		for info, err := range s.process("page").Locks(t.Context(), "*") {
+			if err != nil || info.Holders[0].Since.IsZero() {
+				return false
+			}
+		}
+		return true
+	}, patience, time.Second, "the holders tell their ages")
+	const keys = `[...document.querySelectorAll("tbody .key")].map(e => e.textContent).join()`
+	for _, sort := range []string{"waiting", "held"} {
+		s.do(chromedp.Navigate(s.url + "?sort=" + sort))
+		s.shows(`document.querySelector("#more")`, "500 in all")
+		before := s.text(keys)
+		for range 3 {
+			s.until(fmt.Sprintf(`!%s.textContent.startsWith(%q)`, age, s.text(age+`.textContent.split(",")[0]`))) // a new reading
+			require.Equal(t, before, s.text(keys), sort)
+		}
+	}
+}
+
+func TestFocusedRowStaysInView(t *testing.T) {
+	s := newScene(t)
+	locks := s.holdMany(90)
+	own := s.hold("page", "own")
+	s.do(chromedp.EmulateViewport(1024, 768), chromedp.Navigate(s.url))
+	s.until(rowOf("own"))
+	s.until(`!document.querySelector("tbody").textContent.includes("≥")`) // the holders have told their ages
+	s.text(`window.row = [...document.querySelector("tbody").rows].slice(70).find(tr => !/^(own|order:0089)/.test(tr.textContent)), row.querySelector(".key").focus(), row.scrollIntoView({block: "center"}), ""`)
+	key := s.text(`row.querySelector(".key").textContent`)
+
+	// The panel of lost locks appears, and beside it each row takes two lines.
+	_, err := s.redis.Client(nil).Del(t.Context(), "own").Result()
+	require.NoError(t, err)
+	require.ErrorIs(t, own.Unlock(), redislock.ErrLost)
+	s.shows(`document.querySelector("#mishaps")`, `own\d+ \w+, \d\d:`)
+	require.Equal(t, "true", s.text("String("+inView("row")+")"))
+
+	s.queue(key, 1)
+	s.until("row.sectionRowIndex === 0")
+	require.Equal(t, "true", s.text("String("+inView("row")+")"))
+
+	// A row that goes leaves the focus in the list.
+	s.text(rowOf("order:0089") + `.querySelector(".key").focus(), ""`)
+	require.NoError(t, locks[89].Unlock())
+	s.until("!" + rowOf("order:0089") + ` && document.activeElement.closest("tbody")`)
+
+	// On a telephone, lost locks come after the list, and a figure leads there.
+	s.do(chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile))
+	s.click("#to-mishaps")
+	s.until(inView(`document.querySelector("#mishaps li")`))
+	s.accessible()
+	s.noComplaints()
 }
