@@ -49,6 +49,26 @@ func TestPreviousReleaseAndCheckoutRepeatNoRequest(t *testing.T) {
 	}
 }
 
+// Redis forgets the lock of the checkout's request, which takes the key again.
+func TestPreviousReleaseWaitsForARequestWhoseLockWasForgotten(t *testing.T) {
+	build(t, previous)
+	s := newSite(t, "")
+	first := start(t, current, s.url, "requests", "the first", "", "ann")
+	second := start(t, previous, s.url, "requests", "the second", "", "ann")
+	keys := func(pattern string) []string { return s.admin.Keys(t.Context(), pattern).Val() }
+	first.tell(t, "key")
+	require.Equal(t, "runs", first.hear(t))
+	require.EqualValues(t, 1, s.admin.Del(t.Context(), keys("idempotency:lock:*")...).Val())
+	require.Eventually(t, func() bool { return len(keys("idempotency:lock:*")) > 0 }, patience, time.Millisecond, "the key is taken again")
+	second.tell(t, "key")
+	require.Eventually(t, func() bool { return len(keys("redislock:queue:*")) > 0 }, patience, time.Millisecond, "the retry waits")
+	first.tell(t, "finish")
+	for _, p := range []*process{first, second} {
+		require.Equal(t, "201 order of the first", p.hear(t))
+		require.Empty(t, p.finish(t))
+	}
+}
+
 // pairsOfSpellings returns each spelling of a key with each that means the same.
 func pairsOfSpellings() (pairs [][2]string) {
 	for _, same := range [][]string{
