@@ -98,10 +98,10 @@ func TestIntegrationTestsCiteEveryGuarantee(t *testing.T) {
 }
 
 func TestEveryScriptIsDescribed(t *testing.T) {
-	text := read(t, "docs/protocol.md").text + read(t, "docs/quorum.md").text
+	text := read(t, "docs/protocol.md").text + read(t, "internal/README.md").text
 	for _, script := range files(t, "*.lua") {
 		if strings.HasPrefix(script.name, "internal/protocol/") && !strings.Contains(text, "`"+path.Base(script.name)+"`") {
-			t.Errorf("neither docs/protocol.md nor docs/quorum.md describes %s", script.name)
+			t.Errorf("neither docs/protocol.md nor internal/README.md describes %s", script.name)
 		}
 	}
 }
