@@ -244,6 +244,9 @@ func (m *mix) replaceData(s *server, entries map[string]*entry) {
 	m.losses = append(m.losses, loss{at: m.now(), guarded: m.guarded, had: s.store.entries})
 	s.store.entries = make(map[string]*entry)
 	maps.Copy(s.store.entries, entries)
+	for key := range entries {
+		m.endVacancy(key) // a released key is back, and readers may join it and keep it without a SET
+	}
 	m.limit = m.storedLimit()
 	m.limitsHeld = append(m.limitsHeld, limitHeld{m.now(), m.limit})
 }

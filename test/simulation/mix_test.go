@@ -35,8 +35,12 @@ func TestRegressionMixes(t *testing.T) {
 	} {
 		scenario(playMix).passes(t, "TestMixes", seed)
 	}
-	// A leader with a loss margin gives its key back early, long after a flush.
-	scenario(playGuardedMix).passes(t, "TestGuardedMixes", 1799065763)
+	for _, seed := range []uint64{
+		1799065763, // a leader with a loss margin gives its key back early, long after a flush
+		1799153691, // a snapshot brings back a released group of readers, and another reader joins it
+	} {
+		scenario(playGuardedMix).passes(t, "TestGuardedMixes", seed)
+	}
 }
 
 // The losses of those mixes are real: without the guard they lead to a second holder.

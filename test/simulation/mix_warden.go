@@ -50,12 +50,17 @@ func (w *warden) wasSet(key, value string, expires int64, _ bool) {
 	}
 	w.stores(key, value, true)
 	m.setAt[key], m.grants[value] = m.now(), append(m.grants[value], m.now())
+	m.endVacancy(key)
+	w.wasProlonged(key, value, expires)
+}
+
+// endVacancy notes that a key is no longer free.
+func (m *mix) endVacancy(key string) {
 	for _, v := range m.vacancies {
 		if v.key == key {
 			v.until = min(v.until, m.now())
 		}
 	}
-	w.wasProlonged(key, value, expires)
 }
 
 // stores notes the value of a lock key, or "" for none, and that a command has removed the one before.
