@@ -258,7 +258,7 @@ func TestDoctorExaminesOnlyMastersThatServeASlot(t *testing.T) {
 
 func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 	t.Parallel()
-	sentinels := startSentinels(t, 1, 1)
+	sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
 	for flags, cluster := range map[string]bool{"": false, " --failover-cluster": true, "?route_randomly=true": true} {
 		a := newApp(lookup(nil), io.Discard, io.Discard)
 		require.NoError(t, a.rootCommand().ParseFlags(strings.Fields("--sentinel "+sentinels.Name+" -u "+sentinels.Addrs()[0]+flags)))

@@ -74,7 +74,7 @@ func TestConnectionVariants(t *testing.T) {
 	secure, trusting := "127.0.0.1:"+port, " --cacert "+ours+".crt"
 	identified := " --cert " + ours + ".crt --key " + ours + ".key"
 	node := redistest.StartCluster(t, 3, 0).Addrs()[0]
-	sentinels := startSentinels(t, 1, 1)
+	sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
 	sentinel, named := sentinels.Addrs()[0], " --sentinel "+sentinels.Name
 	master := clientOf(t, sentinels.Master)
 	require.NoError(t, master.Do(t.Context(), "acl", "setuser", "app", "on", ">S3cret", "~*", "&*", "+@all").Err())
@@ -132,7 +132,7 @@ func TestConnectionVariants(t *testing.T) {
 
 func TestSentinelMasterHasItsOwnPassword(t *testing.T) {
 	t.Parallel()
-	sentinels := startSentinels(t, 1, 1)
+	sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: sentinels.Addrs()[0]})
 	defer sentinel.Close()
 	require.NoError(t, sentinel.Set(t.Context(), sentinels.Name, "auth-pass", "S3cret").Err())

@@ -54,16 +54,6 @@ func serve(t *testing.T, args ...string) (site, *redistest.Server, *redis.Client
 	return site("redis://" + server.Addr), server, server.Client(nil)
 }
 
-// startSentinels starts sentinels that begin no failover because a busy machine stalls the master.
-func startSentinels(t *testing.T, replicas, sentinels int) *redisserver.Sentinels {
-	t.Helper()
-	redistest.NeedServer(t)
-	s, err := redisserver.StartPatientSentinels(redisserver.Options{Dir: t.TempDir()}, replicas, sentinels)
-	require.NoError(t, err)
-	t.Cleanup(s.Kill)
-	return s
-}
-
 func clientOf(t *testing.T, server *redisserver.Server) *redis.Client {
 	client := redis.NewClient(&redis.Options{Addr: server.Addr})
 	t.Cleanup(redistest.Closer(client))

@@ -44,7 +44,7 @@ func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
 
 func TestTooFewReplicasAreNoConflict(t *testing.T) {
 	t.Parallel()
-	servers := startSentinels(t, 1, 1)
+	servers := redistest.StartPatientSentinels(t, 1, 1).Sentinels
 	client := clientOf(t, servers.Master)
 	require.NoError(t, clientOf(t, servers.Sentinels[0]).Do(t.Context(), "sentinel", "remove", servers.Name).Err())
 	s, patient := site(servers.Master.Addr), site(servers.Master.Addr+"?read_timeout=12s")

@@ -142,7 +142,7 @@ func TestTopologies(t *testing.T) {
 	})
 	t.Run("sentinel", func(t *testing.T) {
 		t.Parallel()
-		sentinels := startSentinels(t, 1, 1)
+		sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
 		args := []string{"--sentinel", sentinels.Name, "--url", "redis://" + sentinels.Addrs()[0]}
 		check(t, "replicas (1)", args...)
 		check(t, "replicas (1)", append(args, "--failover-cluster")...)
