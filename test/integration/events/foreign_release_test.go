@@ -78,6 +78,23 @@ func TestHolderOfADeletedKeyIsToldWhenAWaiterGetsIt(t *testing.T) {
 	}
 }
 
+// Asking the holder to check needs only the holder's subscription.
+func TestHolderOfADeletedKeyIsToldByAWaiterWithoutASubscription(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		first := harness.Acquire(t, b.Another(t).Manager, "key", time.Hour)
+		time.Sleep(5 * time.Second) // past the checks with which a holder begins
+		next := b.Manager.Lock(ctx, "key", time.Hour)
+		time.Sleep(2 * time.Second)
+		b.Deafen()
+		time.Sleep(1300 * time.Millisecond)
+		b.Server.Del("key")
+		require.NoError(t, next.Wait().Err)
+		closesWithin(t, 10*time.Millisecond, first.Done(), "the next holder has asked it to check")
+		require.ErrorIs(t, first.Err(), redislock.ErrLost)
+		require.NoError(t, next.Unlock())
+	})
+}
+
 func TestReadersOfADeletedKeyAreToldWhenAWriterGetsIt(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		readers := []*redislock.Lock{
