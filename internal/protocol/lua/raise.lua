@@ -2,12 +2,11 @@
 --
 -- KEYS  1 fence; 2 is not used, and makes an endpoint before several shards refuse the script
 -- ARGV  1 is not used
--- Reply {seconds, microseconds}: the server's clock
+-- Reply {seconds, microseconds, fence}: the server's clock, and the raised fence
 --
 -- Invariant: tokens drawn from here on are above the clock as replied.
 
 -- include draw.lua
 
 local time = redis.call('TIME')
-draw(KEYS[1], time, 0)
-return {time[1], time[2]}
+return {time[1], time[2], draw(KEYS[1], time, 0)}
