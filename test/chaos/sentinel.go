@@ -108,7 +108,10 @@ func (s *sentinelSite) inStep(ctx context.Context, heir int) error {
 
 func (s *sentinelSite) kill(e *episode) {
 	e.count("kill -9 of the master", "")
-	e.must(s.pair.kill(e, func(int) error { return nil }))
+	// Sentinels learn of a promotion up to a second late. If the heir were killed before that, they would be left without a master.
+	e.must(s.pair.kill(e, func(heir int) error {
+		return until("the sentinels name the new master", func(ctx context.Context) error { return s.names(ctx, heir) })
+	}))
 	e.work()
 }
 
