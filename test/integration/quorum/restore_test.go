@@ -97,6 +97,44 @@ func TestQuorumRestoresManyLocksAfterAFailedVote(t *testing.T) {
 	})
 }
 
+// The votes of a waiter that polls take a returning node again and again, which is imitated here. The holder has to find
+// a gap between them before the next node stops. A key that stays on the node is not worth that haste.
+func TestQuorumRestoresALockBetweenTheVotesOfAPoller(t *testing.T) {
+	for _, polls := range []bool{true, false} {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			p, node := quietProcess(t, q), q.Servers[2]
+			l := harness.Acquire(t, p.LockManager, "key", 5*time.Minute)
+			time.Sleep(2 * time.Second)
+			p.Ways[2].GoAway()
+			require.NoError(t, node.Set("key", "a rival's"))
+			node.SetTTL("key", time.Minute)
+			time.Sleep(time.Second)
+			p.Ways[2].ComeBack()
+			run := func(d time.Duration) {
+				for range d / (20 * time.Millisecond) {
+					if polls {
+						node.SetTTL("key", time.Minute)
+					}
+					time.Sleep(20 * time.Millisecond)
+				}
+			}
+			run(3 * time.Second)
+			before := node.CommandCount()
+			run(2 * time.Second)
+			commands := node.CommandCount() - before
+			run(200 * time.Millisecond) // to the middle of a slow round
+			node.Del("key")
+			if polls {
+				time.Sleep(60 * time.Millisecond)
+			} else {
+				require.Less(t, commands, 40)
+				time.Sleep(time.Second)
+			}
+			node.CheckGet(t, "key", l.Value())
+		})
+	}
+}
+
 // A node that returns with its keys has missed the extensions, so its lease is brought up to date.
 func TestQuorumBringsALeaseUpToDateOnAReturningNode(t *testing.T) {
 	for name, opts := range map[string][]redislock.Option{"default": nil, "no subscription": withoutSubscription()} {
