@@ -135,6 +135,25 @@ func TestQuorumRestoresALockBetweenTheVotesOfAPoller(t *testing.T) {
 	}
 }
 
+// One key that is taken again and again does not have the node asked more often about many that stay.
+func TestQuorumHurriesNoLargeRoundOfRestores(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p, node := quietProcess(t, q), q.Servers[2]
+		const locks = 30
+		for i := range locks {
+			require.NoError(t, node.Set(fmt.Sprint("key", i), "a rival's"))
+			harness.Acquire(t, p.LockManager, fmt.Sprint("key", i), 5*time.Minute)
+		}
+		time.Sleep(3 * time.Second)
+		before := node.CommandCount()
+		for range 100 {
+			node.SetTTL("key0", time.Minute)
+			time.Sleep(20 * time.Millisecond)
+		}
+		require.Less(t, node.CommandCount()-before, locks*40)
+	})
+}
+
 // A node that returns with its keys has missed the extensions, so its lease is brought up to date.
 func TestQuorumBringsALeaseUpToDateOnAReturningNode(t *testing.T) {
 	for name, opts := range map[string][]redislock.Option{"default": nil, "no subscription": withoutSubscription()} {
