@@ -9,7 +9,7 @@ require (
 	github.com/chromedp/cdproto v0.160.1
 	github.com/chromedp/chromedp v0.24.0
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20270104225258-ab9a251cb287
+	github.com/redislock/redislock v0.0.0-20270105144326-6c3bf6f435b8
 	github.com/stretchr/testify v1.12.1
 )
 
