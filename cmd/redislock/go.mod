@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270105144326-6c3bf6f435b8
-	github.com/redislock/redislock/ui v0.0.0-20270104230857-968dd0d68b18
+	github.com/redislock/redislock/ui v0.0.0-20270105144328-af5eef80fb9e
 )
 
 require (
