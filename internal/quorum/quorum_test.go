@@ -103,6 +103,14 @@ func TestWaiterRetriesAtExpiryIfSubscribedAndPollsOtherwise(t *testing.T) {
 	require.Equal(t, now, at, "a subscription was confirmed during the vote")
 }
 
+// A coarse clock gives a vote, and the news of a release that overtakes its refusals, the same time.
+func TestReleaseInTheTickOfAVoteIsNotMissed(t *testing.T) {
+	c, v := NewContest(3, 0), count(voteAgainst("a", time.Hour), voteAgainst("a", time.Hour), pending)
+	c.RecordFreed(0, v.Began)
+	c.RecordFreed(1, v.Began)
+	require.WithinRange(t, c.PlanRetry(v, 0, Reach{Events: 3, Any: 3}, v.Began), v.Began, v.Began.Add(minBackoffWindow))
+}
+
 // The random delays grow with the duration of split votes, up to a limit, and shrink after votes that have a winner.
 func TestSplitVotesWidenTheRandomDelay(t *testing.T) {
 	c := NewContest(3, 0)
