@@ -25,7 +25,7 @@ require (
 
 require (
 	github.com/redis/go-redis/v9 v9.19.0
-	github.com/redislock/redislock v0.0.0-20270105144326-6c3bf6f435b8
+	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 	github.com/yuin/gopher-lua v1.1.1
 	go.uber.org/goleak v1.3.0
 )

@@ -6,7 +6,7 @@ go 1.26.0
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20270105144326-6c3bf6f435b8
+require github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0

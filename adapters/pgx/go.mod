@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redislock/redislock v0.0.0-20270105144326-6c3bf6f435b8
+	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 )
 
 require (

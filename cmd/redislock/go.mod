@@ -5,7 +5,7 @@ go 1.25.0
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
-	github.com/redislock/redislock v0.0.0-20270105144326-6c3bf6f435b8
+	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 	github.com/redislock/redislock/ui v0.0.0-20270105144328-af5eef80fb9e
 )
 
