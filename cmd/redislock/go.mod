@@ -6,7 +6,7 @@ go 1.25.0
 
 require (
 	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
-	github.com/redislock/redislock/ui v0.0.0-20270105144328-af5eef80fb9e
+	github.com/redislock/redislock/ui v0.0.0-20270105152248-62f5e2648788
 )
 
 require (
