@@ -3,7 +3,6 @@ package asynqlock_test
 import (
 	"context"
 	"errors"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -68,19 +67,19 @@ func TestContractOfRunScheduler(t *testing.T) {
 		Start: func(t *testing.T, _ adaptertest.Cell) adaptertest.Service {
 			return adaptertest.Service{Instance: func(in adaptertest.Instance) func() bool {
 				var running atomic.Bool
-				var enqueuing sync.WaitGroup
+				enqueuing := make(chan struct{}, 1) // full during an enqueue, which may begin while a shutdown waits
 				run(t, in.Locks, func() (asynqlock.Scheduler, error) {
 					return plan{
 						start:    func() error { running.Store(true); return nil },
-						shutdown: func() { running.Store(false); enqueuing.Wait() },
+						shutdown: func() { running.Store(false); enqueuing <- struct{}{}; <-enqueuing },
 					}, nil
 				})
 				return func() bool {
 					if in.IsRival {
 						time.Sleep(2 * time.Second)
 					}
-					enqueuing.Add(1)
-					defer enqueuing.Done()
+					enqueuing <- struct{}{}
+					defer func() { <-enqueuing }()
 					return running.Load() && in.Work(context.Background()) == nil
 				}
 			}}
