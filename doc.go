@@ -13,13 +13,14 @@
 // When you serve requests, keep the wait short: see [crowded keys]. If you take one lock inside another, see
 // [WithDeadlockTimeout].
 //
-// If the turn does not come in time, the error matches [ErrNotAcquired], and the function has not run. If the function
-// succeeds but Redis does not confirm the release, it matches [ErrNotReleased]. Do not repeat the work then. After
-// [ErrLost], check whether the work was done before you repeat it.
+// If the turn does not come in time, the error matches [ErrNotAcquired], and the function has not run.
+// [ErrUnavailable] means that Redis is away, so try again later. If the function succeeds but Redis does not confirm the
+// release, the error matches [ErrNotReleased]. Do not repeat the work then. After [ErrLost], check whether the work was
+// done before you repeat it. The [worker] example is a whole program.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
 // with [Lock.Wait]. Run your work under [Lock.Context], or it goes on after the lock is lost. A release makes the next
-// live waiter the holder in the same step, without polling.
+// live waiter the holder in the same step.
 //
 // # Other kinds of locks
 //
@@ -35,13 +36,13 @@
 // renews this lease for as long as the process lives, up to a limit; [Lock.Extend] extends it manually. [Lock.Done] and
 // [Lock.Err] report when and why a lock was lost. They do so no later than the end of the lease on the process's own
 // monotonic clock ([Lock.ValidUntil]), whether or not Redis can be reached. In a paused or too busy process, Done can be
-// late.
+// late. The manual says [when a holder learns] of each kind of loss.
 //
 // # Stopping
 //
 // Call [LockManager.Shutdown] or [LockManager.Close] [before the process exits], or a key can stay taken for its TTL.
-// Shutdown turns away waiters and new calls, and waits until all locks are released. Close stops the manager at once,
-// including the renewal of locks that are in use.
+// Stop your workers first: Shutdown waits until all locks are released, but turns away waiters and new calls, even those
+// of a holder. Close stops the manager at once, including the renewal of locks that are in use.
 //
 // # Guarantees
 //
@@ -49,7 +50,8 @@
 // NX PX and check its value before deleting it. Waiters get the lock first come, first served; a process that has died
 // is skipped. The first waiter is served within a second of the end of the holder's lease, even if every message from
 // Redis is lost. A waiter whose process is frozen, or whose machine has vanished, delays those behind it: see
-// the [limits]. Calls that fail or are cancelled leave nothing in Redis.
+// the [limits]. Calls that fail or are cancelled leave nothing in Redis, provided that [Lock.Unlock] follows a failed
+// [Lock.Wait].
 //
 // # Caveats
 //
@@ -77,4 +79,6 @@
 // [limits]: https://github.com/redislock/redislock/blob/main/docs/limits.md
 // [tokens can fail]: https://github.com/redislock/redislock/blob/main/docs/limits.md#when-tokens-can-fail
 // [topologies]: https://github.com/redislock/redislock/blob/main/docs/redis.md#choosing-a-topology
+// [when a holder learns]: https://github.com/redislock/redislock/blob/main/docs/limits.md#when-a-holder-learns-of-a-loss
+// [worker]: https://github.com/redislock/redislock/tree/main/examples/worker
 package redislock

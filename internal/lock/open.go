@@ -8,7 +8,7 @@ import (
 
 // Init prepares an empty Table. The Table accepts calls once UseBackend has been called.
 func (table *Table) Init(opts []Option) error {
-	table.Opts = Options{Keyspace: KeyspacePassive, Deadlock: defaultDeadlockTimeout}
+	table.Opts = Options{Deadlock: defaultDeadlockTimeout}
 	for _, opt := range opts {
 		if opt == nil {
 			return errs.Invalid("an option is nil")

@@ -16,9 +16,6 @@ import (
 // Inspect returns who holds a key, and who waits for it.
 func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error) {
 	inRedis, err := m.KeyOf(key), m.CheckKey(ctx, key)
-	if key == protocol.PauseKey && ctx != nil { // the restart guard's pause is the same for all prefixes
-		inRedis, err = key, nil
-	}
 	if err != nil {
 		return inspect.Info{}, m.NewError(lock.CallInspect, inRedis, err)
 	}
@@ -27,6 +24,24 @@ func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error)
 		return inspect.Info{}, m.NewError(lock.CallInspect, inRedis, a.err)
 	}
 	return a.info, nil
+}
+
+// GuardPause returns what is left of the restart guard's pause. Its key is the same for all prefixes.
+func (m *Manager) GuardPause(ctx context.Context) (time.Duration, error) {
+	if ctx == nil {
+		return 0, m.NewError(lock.CallGuardPause, "", errs.Invalid("context is nil"))
+	}
+	if !m.onePause {
+		return 0, nil
+	}
+	a := m.inspect(ctx, false, protocol.PauseKey)[0]
+	if a.err != nil {
+		return 0, m.NewError(lock.CallGuardPause, "", a.err)
+	}
+	if len(a.info.Holders) == 0 {
+		return 0, nil
+	}
+	return max(a.info.Holders[0].Left, 0), nil
 }
 
 // inspectResult is the state of a key, or the reason why it is unknown.

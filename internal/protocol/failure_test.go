@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/redis/go-redis/v9"
@@ -163,4 +165,13 @@ func FuzzErrorCodes(f *testing.F) {
 func TestClientAndProxyErrorsAreTransient(t *testing.T) {
 	require.Equal(t, Recovering, Classify(errors.New("redis: cluster topology contains a node that is not online: slot 1 master is fail")))
 	require.Equal(t, Unanswered, Classify(errorReply("ERR server connection close")))
+}
+
+// How a connection ends depends on its kind, and on whether a read or a write meets the end first.
+func TestEveryBrokenConnectionIsAnOutage(t *testing.T) {
+	reset := os.NewSyscallError("read", syscall.ECONNRESET)
+	for _, err := range []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, reset, &net.OpError{Op: "read", Err: reset}} {
+		require.True(t, IsOutage(err), err)
+	}
+	require.False(t, IsOutage(redis.ErrClosed))
 }

@@ -103,6 +103,11 @@ func (c *conn) request(args []string, first bool) {
 		n.story.add("%v stands still for %v", c, stall)
 		t += stall
 	}
+	if w.splitClaims && !first && args[0] == "incrby" {
+		key := c.unanswered[len(c.unanswered)-2][1] // of the SET before it
+		n.at(t, func() { n.deletes(key) })
+		t += upTo(c.random, w.longest)
+	}
 	after := nothing
 	if w.localHandovers > 0 && isLocalHandover(args) && c.random.Float64() < w.localHandovers {
 		n.story.add("FAULT of a local handover")

@@ -101,11 +101,7 @@ var faults = []fault{
 		s.byFault(s.server.store.flush)
 		s.cut(func(*conn) bool { return true })
 	}},
-	{"foreign delete", true, func(s *simulation, r *rand.Rand) {
-		key := pick(r, s.keys...)
-		s.story.add("FAULT a foreign program deletes %s", key)
-		s.byFault(func() { s.server.store.do([]string{"DEL", key}) })
-	}},
+	{"foreign delete", true, func(s *simulation, r *rand.Rand) { s.foreignDelete(pick(r, s.keys...)) }},
 	{"foreign overwrite", true, func(s *simulation, r *rand.Rand) {
 		key := pick(r, s.keys...)
 		a := s.foreigner(key, upTo(r, 2*s.scale))
@@ -134,6 +130,11 @@ func (s *simulation) cut(which func(*conn) bool) {
 			c.cut()
 		}
 	}
+}
+
+func (s *simulation) foreignDelete(key string) {
+	s.story.add("FAULT a foreign program deletes %s", key)
+	s.byFault(func() { s.server.store.do([]string{"DEL", key}) })
 }
 
 func (s *simulation) byFault(f func()) {

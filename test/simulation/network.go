@@ -28,6 +28,7 @@ type network struct {
 	calmed  chan struct{} // closed by the healing: no dial takes long any more
 	deaf    time.Duration // until then, no subscription is to be had
 	conns   []*conn
+	deletes func(key string) // as another program does
 	story   *story
 }
 
@@ -42,6 +43,7 @@ type weather struct {
 	refused        float64 // a dial is refused
 	trickle        float64 // the commands of a pipeline arrive one by one
 	localHandovers float64 // one of these befalls a request of a local handover, or it comes late, or is refused
+	splitClaims    bool    // each claim is held up before its INCRBY, and its key is deleted meanwhile
 	keepalive      time.Duration
 }
 

@@ -115,7 +115,7 @@ func TestDefaultManagerWritesNoConfiguration(t *testing.T) {
 	l := m.Lock(ctx, "key", time.Minute)
 	harness.Eventually(t, "looked at the flags", func() bool { return strings.Contains(log.String(), "keyspace events") })
 	require.Empty(t, eventFlags(client))
-	require.Contains(t, log.String(), "to turn events on")
+	require.Regexp(t, `whether to turn events on.*docs/redis\.md#keyspace-events`, log.String())
 
 	require.NoError(t, client.ConfigSet(ctx, "notify-keyspace-events", "Kgxe").Err())
 	harness.AwaitEvents(t, m, client, "key")
@@ -170,6 +170,11 @@ func TestEventsThatAreSwitchedOnAreLogged(t *testing.T) {
 	for _, part := range []string{"level=INFO", "server=" + server.Addr, "before=lE", "after=lEKgxe", "KeyspacePassive"} {
 		require.Contains(t, log.String(), part)
 	}
+}
+
+// An unset field of a configuration must not change the server.
+func TestZeroKeyspaceModeIsTheDefault(t *testing.T) {
+	require.Zero(t, redislock.KeyspacePassive)
 }
 
 func TestKeyspaceModesHaveNames(t *testing.T) {

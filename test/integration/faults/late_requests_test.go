@@ -211,8 +211,8 @@ func TestReleaseValueBeforeASlowAcquireReplyNotifiesTheHolder(t *testing.T) {
 		l := b.Manager.Lock(ctx, "key", time.Hour, redislock.WithValue("mine"))
 		time.Sleep(50 * time.Millisecond)
 		require.NoError(t, other.ReleaseValue(ctx, "key", "mine"))
-		require.NoError(t, l.Wait().Err)
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(100 * time.Millisecond) // a Wait that the reply wakes may or may not know of the loss yet
+		require.ErrorIs(t, l.Wait().Err, redislock.ErrLost)
 		require.ErrorIs(t, l.Err(), redislock.ErrLost)
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
@@ -301,30 +302,60 @@ func TestFreeLockTakesOneRoundTrip(t *testing.T) {
 	})
 }
 
-func TestInspectTellsThePauseToAManagerWithoutTheGuard(t *testing.T) {
+func TestGuardPauseTellsAManagerWithoutTheGuard(t *testing.T) {
 	onSite(t, func(t *testing.T, s *site) {
-		const pause = "redislock:pause"
 		s.Own = []redislock.Option{redislock.WithPrefix("app:")}
 		observers := []*redislock.LockManager{s.unguarded, s.Another(t).Manager}
 		s.flush()
 		_, err := s.Manager.TryLock(ctx, "key", time.Second)
 		requireGuardError(t, err)
 		for _, m := range observers {
-			info, inspectErr := m.Inspect(ctx, pause)
-			require.NoError(t, inspectErr)
-			require.Len(t, info.Holders, 1)
-			require.InDelta(t, timeLeft(t, err), info.Holders[0].Left, float64(time.Second))
+			left, pauseErr := m.GuardPause(ctx)
+			require.NoError(t, pauseErr)
+			require.InDelta(t, timeLeft(t, err), left, float64(time.Second))
 		}
 		time.Sleep(maxTTL + time.Second)
 		for _, m := range observers {
-			info, err := m.Inspect(ctx, pause)
+			left, err := m.GuardPause(ctx)
 			require.NoError(t, err)
-			require.True(t, info.Free)
+			require.Zero(t, left)
 		}
+	})
+}
 
-		_, err = s.unguarded.Inspect(ctx, "redislock:history")
+// The server that would have the key of the pause may be down, while the keys of the caller are served.
+func TestGuardPauseAsksNoClusterOrQuorum(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := q.Process()
+		for _, way := range p.Ways {
+			way.GoAway()
+		}
+		cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}, Dialer: p.Ways[0].Dial})
+		defer cluster.Close()
+		onCluster, err := redislock.NewLockManager(cluster)
+		require.NoError(t, err)
+		defer onCluster.Close()
+		for _, m := range []*redislock.LockManager{p.LockManager, onCluster} {
+			left, err := m.GuardPause(ctx)
+			require.NoError(t, err)
+			require.Zero(t, left)
+		}
+	})
+}
+
+func TestInspectHasNoKeyForThePause(t *testing.T) {
+	onSite(t, func(t *testing.T, s *site) {
+		const key = "redislock:pause"
+		_, err := s.unguarded.Inspect(ctx, key)
 		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
-		_, err = s.unguarded.TryLock(ctx, pause, time.Second)
-		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+
+		s.Own = []redislock.Option{redislock.WithPrefix("app:")}
+		m := s.Another(t).Manager
+		time.Sleep(maxTTL + time.Second)
+		harness.Acquire(t, m, key, time.Second)
+		info, err := m.Inspect(ctx, key)
+		require.NoError(t, err)
+		require.Equal(t, "app:"+key, info.Key)
+		require.Len(t, info.Holders, 1)
 	})
 }

@@ -223,3 +223,18 @@ func TestGuardGrantsNothingOnAnUnsupportedServer(t *testing.T) {
 		})
 	}
 }
+
+// That client has the type of a cluster's, but one master, and so one pause.
+func TestGuardPauseWithSentinelsRoutingClient(t *testing.T) {
+	harness.Parallel(t)
+	harness.SkipIfShort(t)
+	s := redistest.StartSentinels(t, 1, 1)
+	routing := redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: s.Addrs()})
+	t.Cleanup(func() { routing.Close() })
+	m := harness.NewManager(t, routing, redislock.WithRestartGuard(time.Hour), redislock.WithLogger(slog.New(slog.DiscardHandler)))
+	_, err := m.TryLock(ctx, "key", time.Minute)
+	requireGuardError(t, err)
+	left, err := m.GuardPause(ctx)
+	require.NoError(t, err)
+	require.Greater(t, left, 30*time.Minute)
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -104,6 +105,37 @@ func TestWaiterPollsAfterAReleaseWithoutAnnouncement(t *testing.T) {
 		deleteEverywhere(q, "key")
 		harness.RequireTakesAtMost(t, 150*time.Millisecond, func() { harness.Serve(t, l) })
 	})
+}
+
+// A crashed holder announces nothing either, but its successor will. Only another program's hold is polled to its end.
+func TestWaiterCalmsDownBehindTheSuccessorOfACrashedHolder(t *testing.T) {
+	for successor, calm := range map[string]bool{"this library": true, "another program": false} {
+		t.Run(successor, func(t *testing.T) {
+			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+				a := q.Process().LockManager
+				value := "foreign"
+				if calm {
+					another := harness.Acquire(t, a, "another key", time.Hour)
+					defer another.Unlock()
+					value = inside.ValueOf(another)
+				}
+				harness.Acquire(t, a, "key", time.Hour)
+				waiter := q.Process().Lock(ctx, "key", time.Hour)
+				time.Sleep(2 * time.Second)
+				synctest.Wait()
+				for _, server := range q.Servers {
+					require.NoError(t, server.Set("key", value))
+				}
+				for began := time.Now(); !q.Servers[0].Exists("redislock:poll:key"); time.Sleep(10 * time.Millisecond) {
+					require.Less(t, time.Since(began), 2*time.Second, "it polls once a vote has shown the successor")
+				}
+				time.Sleep(10 * time.Second)
+				require.Equal(t, !calm, q.Servers[0].Exists("redislock:poll:key"))
+				deleteEverywhere(q, "key")
+				harness.RequireTakesAtMost(t, 1100*time.Millisecond, func() { harness.Serve(t, waiter) })
+			})
+		})
+	}
 }
 
 func TestQuorumHolderOfADeletedKeyIsTold(t *testing.T) {

@@ -302,3 +302,16 @@ func TestQuorumLockSurvivesADelayedCheck(t *testing.T) {
 		})
 	}
 }
+
+// A holder subscribes to the nodes only after a while. A restart before that breaks no subscription.
+func TestQuorumRestoresALockOnANodeThatRestartsBeforeTheSubscription(t *testing.T) {
+	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+		p := quietProcess(t, q)
+		l := harness.Acquire(t, p.LockManager, "key", 5*time.Minute)
+		time.Sleep(time.Millisecond)
+		p.Ways[2].Cut()
+		q.Servers[2].FlushAll()
+		time.Sleep(time.Second)
+		q.Servers[2].CheckGet(t, "key", l.Value())
+	})
+}

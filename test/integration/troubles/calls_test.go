@@ -94,6 +94,7 @@ var calls = []call{
 
 	// Calls about the locks of others.
 	{name: "Inspect", covers: "LockManager.Inspect", play: inspect},
+	{name: "GuardPause", covers: "LockManager.GuardPause", play: guardPause},
 	{name: "Locks", covers: "LockManager.Locks", play: locks},
 	{name: "Leader", covers: "LockManager.Leader", notInQuorum: true, play: leader},
 	{name: "Leaders", covers: "LockManager.Leaders", notInQuorum: true, play: leaders},
@@ -454,6 +455,14 @@ func inspect(s *scene) {
 	})
 	s.check(len(info.Holders) == 1 && info.Holders[0].ID == id, "Inspect shows %+v", info)
 	s.insist(holder.Unlock)
+}
+
+func guardPause(s *scene) {
+	s.strike()
+	s.succeeds(tryBound, "GuardPause", func() error {
+		_, err := s.own.GuardPause(s.ctx)
+		return err
+	})
 }
 
 func locks(s *scene) {

@@ -66,7 +66,7 @@ func TestWaiterThatHadToSubscribeNeedsNoRecheckInCongestion(t *testing.T) {
 		for _, l := range []*redislock.Lock{holder, ahead, waiter} {
 			harness.Serve(t, l)
 		}
-		require.Len(t, c.sentForKey(), 3, "a claim, a join and a release")
+		require.Len(t, c.sentForKey(), 4, "a claim's SET and MGET, a join and a release")
 	})
 }
 
@@ -187,7 +187,7 @@ func TestFreeKeysAreClaimedInCongestion(t *testing.T) {
 			require.NoError(t, c.own.Do(c.ctx, "{a}earlier", ttl, nothing))
 		}
 		require.NoError(t, c.own.Do(c.ctx, sharedKey, ttl, nothing))
-		require.Contains(t, c.sentForKey()[1], protocol.DigestOf("free.lua"))
+		require.Contains(t, c.sentForKey()[2], protocol.DigestOf("free.lua"), "after the claim's SET and MGET")
 	})
 }
 

@@ -179,8 +179,8 @@ func understand(c call, replies []any) (r result) {
 	case "claim":
 		if c.raise {
 			clock := replies[0].([]any)
-			if len(clock) != 3 {
-				panic("the raise replied something else than a time and a fence")
+			if len(clock) != 2 {
+				panic("the raise replied something else than a time")
 			}
 			r.time, replies = micros(clock), replies[1:]
 		}
