@@ -33,7 +33,7 @@ func TestContract(t *testing.T) {
 			Rule: adaptertest.RuleB,
 			When: func(c adaptertest.Cell) bool {
 				return c.Rival && (c.Has(adaptertest.ForgottenAtEnd) ||
-					c.Has(adaptertest.ForgottenBefore, adaptertest.ForgottenDuring) && c.Kind == adaptertest.IgnoresContext)
+					c.Has(adaptertest.ForgottenBefore, adaptertest.ForgottenDuring) && !c.Heeds())
 			},
 			Reason: "only Redis knows that a run has begun, so an instance that comes late repeats one that Redis has forgotten",
 		}},

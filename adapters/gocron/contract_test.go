@@ -56,7 +56,7 @@ func TestContractOfElector(t *testing.T) {
 // bothFinish reports whether Redis forgets the lock, a rival comes, and the first run does not stop.
 func bothFinish(c adaptertest.Cell) bool {
 	return c.Rival && (c.Has(adaptertest.ForgottenAtEnd) ||
-		c.Has(adaptertest.ForgottenBefore, adaptertest.ForgottenDuring) && c.Kind == adaptertest.IgnoresContext)
+		c.Has(adaptertest.ForgottenBefore, adaptertest.ForgottenDuring) && !c.Heeds())
 }
 
 func requireContract(t *testing.T, key string, instance func(*testing.T, adaptertest.Instance) func() bool, repeats adaptertest.Exception) {
@@ -69,7 +69,7 @@ func requireContract(t *testing.T, key string, instance func(*testing.T, adapter
 		Exceptions: []adaptertest.Exception{repeats, {
 			Rule: adaptertest.RuleA,
 			When: func(c adaptertest.Cell) bool {
-				return c.Kind == adaptertest.ReturnsNil && c.LosesLock() && !c.Has(adaptertest.ForgottenAtEnd)
+				return c.HidesStop() && c.LosesLock() && !c.Has(adaptertest.ForgottenAtEnd)
 			},
 			Reason: "gocron calls the job itself and goes by its result alone, also when it has ended the job's context",
 		}},
