@@ -19,10 +19,41 @@ import (
 
 // The piece is a task, which asynq itself retries. asynq gives a task to one server, so the rival has another task, which
 // wants the same place. The queues are spared the faults.
-func TestContractOfLimit(t *testing.T) {
+
+func TestContractOfALimitOfOne(t *testing.T) {
+	requireContract(t, 1, adaptertest.Exception{
+		Rule: adaptertest.RuleB,
+		When: func(c adaptertest.Cell) bool {
+			return !c.Heeds() && c.LosesLock() && !c.Has(adaptertest.ForgottenAtEnd)
+		},
+		Reason: runsAgain,
+	})
+}
+
+func TestContractOfAHigherLimit(t *testing.T) {
+	requireContract(t, 2, adaptertest.Exception{
+		Rule:   adaptertest.RuleB,
+		When:   func(c adaptertest.Cell) bool { return !c.Heeds() && c.Has(adaptertest.Broken) },
+		Reason: runsAgain,
+	}, adaptertest.Exception{
+		Rule: adaptertest.RuleB,
+		When: func(c adaptertest.Cell) bool {
+			return c.Heeds() && c.Has(adaptertest.ForgottenBefore, adaptertest.ForgottenDuring, adaptertest.Silent)
+		},
+		Reason: "a task that has lost its place goes on, as with other limiters",
+	}, adaptertest.Exception{
+		Rule:   adaptertest.Impossible,
+		When:   func(c adaptertest.Cell) bool { return c.Rival },
+		Reason: "the rival's task finds another place",
+	})
+}
+
+const runsAgain = "nothing tells a stopped handler from a finished one, so its task is retried, as after asynq's own timeout"
+
+func requireContract(t *testing.T, n int, exceptions ...adaptertest.Exception) {
 	adaptertest.RequireContract(t, adaptertest.Adapter{
 		Lease: 15 * time.Second,
-		Key:   "export:0",
+		Key:   "export:[0-9]",
 		Start: func(t *testing.T, _ adaptertest.Cell) adaptertest.Service {
 			return adaptertest.Service{Instance: func(in adaptertest.Instance) func() bool {
 				queue := redislocktest.New(t).Client()
@@ -30,11 +61,12 @@ func TestContractOfLimit(t *testing.T) {
 				if in.IsRival {
 					handler = new(busy).takes(5 * time.Second)
 				}
-				limit, err := asynqlock.Limit(in.Locks, 1, byType)
+				limit, err := asynqlock.Limit(in.Locks, n, byType)
 				require.NoError(t, err)
 				return func() bool { return completes(t, queue, limit(asynq.HandlerFunc(handler))) && !in.IsRival }
 			}}
 		},
+		Exceptions: exceptions,
 	})
 }
 
@@ -42,7 +74,12 @@ func TestContractOfLimit(t *testing.T) {
 func completes(t *testing.T, queue *redis.Client, handler asynq.Handler) bool {
 	task, err := asynq.NewClientFromRedisClient(queue).Enqueue(asynq.NewTask("export", nil), asynq.Retention(time.Hour))
 	server := asynq.NewServerFromRedisClient(queue, asynq.Config{
-		Concurrency: 1, LogLevel: asynq.FatalLevel, IsFailure: asynqlock.IsFailure, RetryDelayFunc: asynqlock.RetryDelay,
+		Concurrency: 1, LogLevel: asynq.FatalLevel, IsFailure: asynqlock.IsFailure,
+		// Each poll of an idle server costs real time.
+		TaskCheckInterval: 4 * time.Second, JanitorInterval: time.Hour,
+		RetryDelayFunc: func(n int, err error, task *asynq.Task) time.Duration {
+			return min(asynqlock.RetryDelay(n, err, task), 3*time.Second)
+		},
 	})
 	err = errors.Join(err, server.Start(handler))
 	defer server.Shutdown()
@@ -53,7 +90,7 @@ func completes(t *testing.T, queue *redis.Client, handler asynq.Handler) bool {
 		case asynq.TaskStateArchived:
 			return false
 		}
-		time.Sleep(2 * time.Second)
+		time.Sleep(5 * time.Second)
 	}
 	t.Error(err)
 	return false

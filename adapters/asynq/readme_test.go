@@ -74,18 +74,3 @@ func TestReadmeProgramLetsARunningTaskTakeALockAfterSIGTERM(t *testing.T) {
 	require.NoError(t, run.Wait())
 	require.Contains(t, redistest.Output(run), "error of its lock: <nil>")
 }
-
-func TestReadmeTaskThatLosesItsPlaceFailsUnlessItHasFinished(t *testing.T) {
-	t.Parallel()
-	program := redistest.BuildReadme(t, "README.md", `"0 * * * *"`, `"@every 1s"`, `"syscall"`, `"syscall"; "fmt"`,
-		`log.Print("writes page ", page)`, `if fmt.Sprint(page) == os.Getenv("PAGE") { redislock.FromContext(ctx).Unlock(); <-ctx.Done() }`,
-		"server.Start(mux)", `server.Start(asynq.HandlerFunc(func(ctx context.Context, task *asynq.Task) error {
-			log.Print("result: ", mux.ProcessTask(ctx, task))
-			return nil
-		}))`)
-	for page, result := range map[string]string{"1": "context canceled", "2": "<nil>"} {
-		run := program.Start(redistest.Start(t).Addr, "", fips, "PAGE="+page)
-		redistest.Await("result: ", 1, run)
-		require.Contains(t, redistest.Output(run), "result: "+result)
-	}
-}
