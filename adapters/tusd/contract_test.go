@@ -3,6 +3,7 @@ package tusdlock_test
 import (
 	"context"
 	"io"
+	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
@@ -51,6 +52,17 @@ type client struct {
 	dir, url, id string
 	hooks        atomic.Int32
 	atRival      atomic.Bool
+	moved        atomic.Bool // to the rival, which interrupts a request that the client has left
+	gaveUp       atomic.Bool
+}
+
+// accepts reports whether an answer is a success. Like tus-js-client, the client gives up after a 4xx but 409 and 423.
+func (c *client) accepts(answer *httptest.ResponseRecorder) bool {
+	if answer.Code/100 == 4 && answer.Code != http.StatusConflict && answer.Code != http.StatusLocked {
+		c.gaveUp.Store(true)
+		c.Errorf("the client gives up after %d %s", answer.Code, answer.Body)
+	}
+	return answer.Code/100 == 2
 }
 
 func (c *client) connect(in adaptertest.Instance) (deliver func() bool) {
@@ -70,12 +82,20 @@ func (c *client) connect(in adaptertest.Instance) (deliver func() bool) {
 	}
 	return func() (done bool) {
 		if in.IsRival {
+			c.moved.Store(true)
 			c.atRival.Store(true)
 			defer func() { c.atRival.Store(!done) }()
 		} else if c.atRival.Load() {
 			return false
 		}
-		if offset := tusd.serve(request("HEAD", c.url, nil)).Header().Get("Upload-Offset"); offset != "0" {
+		if c.gaveUp.Load() {
+			return false
+		}
+		head := tusd.serve(request("HEAD", c.url, nil))
+		if !c.accepts(head) {
+			return false
+		}
+		if offset := head.Header().Get("Upload-Offset"); offset != "0" {
 			return offset == "10"
 		}
 		ctx, cancel := context.WithCancel(c.Context())
@@ -83,7 +103,10 @@ func (c *client) connect(in adaptertest.Instance) (deliver func() bool) {
 		conn := &connection{ResponseRecorder: httptest.NewRecorder(), work: in.Work}
 		conn.readable, conn.interrupt = context.WithCancel(ctx)
 		tusd.ServeHTTP(conn, patch(c.url, "0", conn).WithContext(ctx))
-		return conn.Header().Get("Upload-Offset") == "10"
+		if !in.IsRival && c.moved.Load() && conn.Code == http.StatusBadRequest {
+			return false
+		}
+		return c.accepts(conn.ResponseRecorder) && conn.Header().Get("Upload-Offset") == "10"
 	}
 }
 

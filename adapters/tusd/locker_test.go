@@ -109,6 +109,12 @@ func requireContent(t *testing.T, dir, id, want string) {
 	require.Equal(t, want, string(content))
 }
 
+func requireInterrupted(t *testing.T, status int, answer *httptest.ResponseRecorder) {
+	t.Helper()
+	require.Contains(t, answer.Body.String(), "ERR_UPLOAD_INTERRUPTED")
+	require.Equal(t, status, answer.Code)
+}
+
 func awaitContent(t *testing.T, dir, id, want string) {
 	t.Helper()
 	require.Eventually(t, func() bool {
@@ -132,7 +138,7 @@ func TestClientReconnectingToAnotherInstanceTakesOverWithinASecond(t *testing.T)
 		require.Equal(t, "5", head.Header().Get("Upload-Offset"))
 		require.Equal(t, http.StatusNoContent, second.serve(patch(url, "5", strings.NewReader("world"))).Code)
 		require.Less(t, time.Since(start), time.Second)
-		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+		requireInterrupted(t, http.StatusBadRequest, <-stalled)
 		requireContent(t, dir, id, "helloworld")
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,7 +78,7 @@ func TestTakeOverFromARequestWhoseStoreIsSlow(t *testing.T) {
 		time.Sleep(200 * time.Millisecond)
 		require.Equal(t, http.StatusOK, other.serve(request("HEAD", url, nil)).Code)
 		require.Equal(t, 3*time.Second, time.Since(start))
-		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+		requireInterrupted(t, http.StatusBadRequest, <-stalled)
 	})
 }
 
@@ -95,11 +96,26 @@ func TestRequestThatHasLostItsLockChangesNothing(t *testing.T) {
 				time.Sleep(time.Second)
 				locks.Lose("tusd:" + id)
 				require.Equal(t, http.StatusNoContent, other.serve(patch(url, "0", strings.NewReader("hello"))).Code)
-				require.Contains(t, (<-late).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+				requireInterrupted(t, http.StatusServiceUnavailable, <-late)
 				requireContent(t, dir, id, "hello")
 			})
 		})
 	}
+}
+
+func TestRequestThatHasLostItsLockDeclaresNoLength(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		slow, other := slowInstance(t, locks.LockManager, dir, time.Minute), newInstance(t, locks.Another(), dir)
+		url := other.serve(request("POST", "http://tusd/files/", nil, "Upload-Defer-Length", "1")).Header().Get("Location")
+		last := patch(url, "0", strings.NewReader("hello"))
+		last.Header.Set("Upload-Length", "5")
+		late := slow.inBackground(last)
+		time.Sleep(time.Second)
+		locks.Lose("tusd:" + path.Base(url))
+		requireInterrupted(t, http.StatusServiceUnavailable, <-late)
+		require.Equal(t, "1", other.serve(request("HEAD", url, nil)).Header().Get("Upload-Defer-Length"))
+	})
 }
 
 func TestBytesThatArriveAfterTheLossAreNotWritten(t *testing.T) {
@@ -117,7 +133,7 @@ func TestBytesThatArriveAfterTheLossAreNotWritten(t *testing.T) {
 
 		_, _ = client.Write([]byte("stale"))
 		require.NoError(t, client.Close())
-		require.Contains(t, (<-stalled).Body.String(), "ERR_UPLOAD_INTERRUPTED")
+		requireInterrupted(t, http.StatusServiceUnavailable, <-stalled)
 		require.Equal(t, "5", (<-next).Header().Get("Upload-Offset"))
 	})
 }
@@ -177,6 +193,101 @@ func TestCompleteUploadIsFinishedAfterALoss(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A client that got an error instead would resume, and be told "complete" even if the hook has refused the upload.
+func TestAnswerOfTheHookArrivesIfTheLockIsLostAfterTheBody(t *testing.T) {
+	for status, hookErr := range map[int]error{
+		http.StatusNoContent:           nil,
+		http.StatusUnprocessableEntity: handler.NewError("ERR_REFUSED", "no photo", http.StatusUnprocessableEntity),
+	} {
+		t.Run(http.StatusText(status), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, dir, composer := redislocktest.New(t), t.TempDir(), handler.NewStoreComposer()
+				var url, id string
+				withStore(dir, func(u handler.Upload) handler.Upload {
+					return slowUpload{u, func() { locks.Lose("tusd:" + id); time.Sleep(5 * time.Second) }, func() {}}
+				})(composer)
+				tusdlock.New(locks.LockManager).UseIn(composer)
+				hooks := 0
+				h, err := serveWith(composer, func(config *handler.Config) {
+					config.PreFinishResponseCallback = func(handler.HookEvent) (handler.HTTPResponse, error) {
+						hooks++
+						return handler.HTTPResponse{}, hookErr
+					}
+				})
+				require.NoError(t, err)
+				url, id = instance{h}.create(t)
+				require.Equal(t, status, instance{h}.serve(patch(url, "0", strings.NewReader("helloworld"))).Code)
+				require.Equal(t, 1, hooks)
+				time.Sleep(time.Minute) // for tusd's goroutines, which outlast their requests
+			})
+		})
+	}
+}
+
+// A shortUpload reads 5 bytes, and does not look for the end of the body.
+type shortUpload struct{ handler.Upload }
+
+func (u shortUpload) WriteChunk(ctx context.Context, offset int64, src io.Reader) (int64, error) {
+	return u.Upload.WriteChunk(ctx, offset, io.LimitReader(src, 5))
+}
+
+func TestClientResumesIfTheLockIsLostAfterTheLastReadOfTheStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		var url, id string
+		tusd := newInstance(t, locks.LockManager, dir, withStore(dir, func(u handler.Upload) handler.Upload {
+			return slowUpload{shortUpload{u}, func() { locks.Lose("tusd:" + id); time.Sleep(5 * time.Second) }, func() {}}
+		}))
+		url, id = tusd.create(t)
+		_, answers := tusd.begin(url)
+		requireInterrupted(t, http.StatusServiceUnavailable, <-answers)
+		newInstance(t, locks.Another(), dir).requireResumed(t, dir, url, id)
+	})
+}
+
+// A remoteUpload stores a chunk, and gets no answer until its context ends.
+type remoteUpload struct{ handler.Upload }
+
+func (u remoteUpload) WriteChunk(ctx context.Context, offset int64, src io.Reader) (int64, error) {
+	_, _ = u.Upload.WriteChunk(ctx, offset, src)
+	<-ctx.Done()
+	return 0, ctx.Err()
+}
+
+// It would be told "complete", although nobody has finished the upload.
+func TestClientDoesNotResumeIfAnotherStoreMayHaveTheLastByte(t *testing.T) {
+	for chunk, status := range map[string]int{"hello": http.StatusServiceUnavailable, "helloworld": http.StatusBadRequest} {
+		t.Run(chunk, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, dir := redislocktest.New(t), t.TempDir()
+				tusd := newInstance(t, locks.LockManager, dir, withStore(dir, func(u handler.Upload) handler.Upload { return remoteUpload{u} }))
+				url, id := tusd.create(t)
+				answers := tusd.inBackground(patch(url, "0", strings.NewReader(chunk)))
+				time.Sleep(time.Second)
+				locks.Lose("tusd:" + id)
+				requireInterrupted(t, status, <-answers)
+				time.Sleep(time.Minute) // for tusd's goroutines, which outlast their requests
+			})
+		})
+	}
+}
+
+// tusd runs the hooks and drops their answer. The client would be told "complete" after a refusal, or would create the upload again.
+func TestClientDoesNotResumeIfTheLockIsLostBetweenTheLastByteAndTheEndOfTheBody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, dir := redislocktest.New(t), t.TempDir()
+		tusd := newInstance(t, locks.LockManager, dir)
+		url, id := tusd.create(t)
+		client, answers := tusd.begin(url)
+		_, _ = client.Write([]byte("world"))
+		time.Sleep(time.Second)
+		locks.Lose("tusd:" + id)
+		requireInterrupted(t, http.StatusBadRequest, <-answers)
+		requireContent(t, dir, id, "helloworld")
+		time.Sleep(time.Minute) // for tusd's goroutines, which outlast their requests
+	})
 }
 
 func TestExtensionsOfTheStoreWorkInAnyOrderOfRegistration(t *testing.T) {

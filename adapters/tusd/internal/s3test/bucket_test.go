@@ -43,7 +43,7 @@ func (b *bucket) object() []byte {
 // A call is a request on its way to the bucket.
 type call struct {
 	ctx   context.Context
-	kind  string       // "write" for a part or a tail, "list", "complete", "remove" or "other"
+	kind  string       // "write" for a part or a tail, "info", "list", "complete", "download", "remove" or "other"
 	size  int          // of a write
 	apply func() error // makes it arrive
 }
@@ -147,7 +147,7 @@ func (c s3Client) PutObject(ctx context.Context, in *s3.PutObjectInput, _ ...s3O
 	if err != nil {
 		return nil, err
 	}
-	kind, size := "other", 0
+	kind, size := "info", 0
 	if strings.HasSuffix(*in.Key, ".part") {
 		kind, size = "write", len(data)
 	}
@@ -158,8 +158,11 @@ func (c s3Client) PutObject(ctx context.Context, in *s3.PutObjectInput, _ ...s3O
 }
 
 func (c s3Client) GetObject(ctx context.Context, in *s3.GetObjectInput, _ ...s3Option) (*s3.GetObjectOutput, error) {
-	out := new(s3.GetObjectOutput)
-	return out, c.send(ctx, "other", 0, func() error {
+	out, kind := new(s3.GetObjectOutput), "other"
+	if !strings.Contains(*in.Key, ".") {
+		kind = "download"
+	}
+	return out, c.send(ctx, kind, 0, func() error {
 		data, exists := c.objects[*in.Key]
 		if !exists {
 			return new(types.NoSuchKey)

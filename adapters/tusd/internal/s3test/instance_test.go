@@ -13,11 +13,13 @@ import (
 // An instance is one tusd of several that have their uploads in one bucket.
 type instance struct{ http.Handler }
 
+var quiet = slog.New(slog.NewTextHandler(io.Discard, nil))
+
 func serveWith(composer *handler.StoreComposer) (http.Handler, error) {
 	tusd, err := handler.NewHandler(handler.Config{
 		StoreComposer: composer,
 		BasePath:      "/files/",
-		Logger:        slog.New(slog.NewTextHandler(io.Discard, nil)),
+		Logger:        quiet,
 	})
 	if err != nil {
 		return nil, err

@@ -374,15 +374,6 @@ func TestS3WriteThatArrivesAfterItWasGivenUp(t *testing.T) {
 			})
 		}
 	}
-	t.Run("and completes the upload", func(t *testing.T) {
-		withS3Upload(t, func(u *s3Upload) {
-			answers := u.instance(fine.at("write", 4, landsLate(2*time.Second))).inBackground(u.patch(0, 160))
-			time.Sleep(time.Second)
-			u.loseLock()
-			<-answers
-			u.requireFinished()
-		})
-	})
 	t.Run("on top of a successor's bytes", func(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
 			u.send(u.healthy, u.patch(0, 3))
@@ -395,6 +386,59 @@ func TestS3WriteThatArrivesAfterItWasGivenUp(t *testing.T) {
 	})
 }
 
+// The client would resume, and be told "complete".
+func TestS3LastWriteThatArrivesLateIsFinished(t *testing.T) {
+	// The first list belongs to tusd, and the second to the check after the write.
+	afterTheCheck := func() network {
+		var write call
+		return fine.at("write", 1, func(c call) error { write = c; return hanging(c) }).
+			at("list", 2, func(c call) error { return errors.Join(c.apply(), write.apply()) })
+	}
+	late := func() network { return fine.at("write", 1, landsLate(7*time.Second)) }
+	redisAway := func(u *s3Upload) { u.locks.CutOff(u.locks.LockManager) }
+	for name, c := range map[string]struct {
+		network func() network
+		lose    func(*s3Upload)
+	}{
+		"under the new lock":                 {late, (*s3Upload).loseLock},
+		"before the new lock":                {afterTheCheck, (*s3Upload).loseLock},
+		"while Redis is away":                {late, redisAway},
+		"and a lookup fails":                 {func() network { return late().at("list", 3, refused) }, redisAway},
+		"without a right to list the bucket": {func() network { return late().each("download", refused) }, redisAway},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				u.send(u.healthy, u.patch(0, 150))
+				answers := u.instance(c.network()).inBackground(u.patch(150, 160))
+				time.Sleep(time.Second)
+				c.lose(u)
+				answer := <-answers
+				u.requireFinished()
+				require.Equal(u, http.StatusNoContent, answer.Code, answer.Body)
+			})
+		})
+	}
+}
+
+// After an error tusd would not finish the upload, although the length may have completed it. The test calls the store
+// itself, as tusd v2.10.1 has a data race if a request is interrupted before it reads its body.
+func TestS3DeclarationOfALengthOutlastsItsLock(t *testing.T) {
+	withS3Upload(t, func(u *s3Upload) {
+		u.create("Upload-Defer-Length", "1")
+		var composer *handler.StoreComposer
+		store := newS3Store(u, u.bucket, fine.each("info", delayed(5*time.Second)))
+		u.instanceOn(u.locks.LockManager, func(c *handler.StoreComposer) { composer = c; store.UseIn(c) })
+		lock, err := composer.Locker.NewLock(path.Base(u.url))
+		require.NoError(u, err)
+		require.NoError(u, lock.Lock(u.Context(), func() {}))
+		upload, err := composer.Core.GetUpload(u.Context(), path.Base(u.url))
+		require.NoError(u, err)
+		time.AfterFunc(time.Second, u.loseLock)
+		require.NoError(u, composer.LengthDeferrer.AsLengthDeclarableUpload(upload).DeclareLength(u.Context(), 0))
+		require.ErrorIs(u, lock.Unlock(), redislock.ErrLost)
+	})
+}
+
 func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
 	t.Run("that is under way", func(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
@@ -404,6 +448,25 @@ func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
 			u.send(u.healthy, patch(u.url, "0", pacedBody{bytes.NewReader(u.file[:6*kib]), time.Second}))
 			require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
 			u.requireResumed()
+		})
+	})
+	t.Run("that finishes the upload slowly", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.send(u.healthy, u.patch(0, 150))
+			stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(150, 160))
+			time.Sleep(time.Second)
+			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			composer := handler.NewStoreComposer()
+			newS3Store(u, u.bucket, fine.each("write", delayed(5*time.Second)).each("complete", delayed(20*time.Second))).UseIn(composer)
+			tusdlock.New(u.locks.Another()).UseIn(composer)
+			hook := func(e handler.HookEvent) (handler.HTTPResponse, error) {
+				return handler.HTTPResponse{}, e.Context.Err()
+			}
+			tusd, err := handler.NewHandler(handler.Config{StoreComposer: composer, PreFinishResponseCallback: hook, Logger: quiet})
+			require.NoError(u, err)
+			u.send(instance{http.StripPrefix("/files/", tusd)}, u.patch(150, 160))
+			require.Equal(u, http.StatusServiceUnavailable, (<-stale).Code)
+			u.requireFinished()
 		})
 	})
 	t.Run("that comes after a second loss", func(t *testing.T) {
@@ -554,6 +617,18 @@ func TestS3UploadWithAllItsBytesIsFinishedOrDiscarded(t *testing.T) {
 			u.requireDiscarded(u.instance(fine.at("write", 1, replyLost).at("list", 3, afterTheCheck)).serve(u.patch(150, 160)))
 		})
 	})
+	t.Run("the successor finishes it during the wait for a late write", func(t *testing.T) {
+		withS3Upload(t, func(u *s3Upload) {
+			u.send(u.healthy, u.patch(0, 150))
+			stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(150, 160))
+			time.Sleep(time.Second)
+			u.locks.CutOff(u.locks.LockManager)
+			time.Sleep(12 * time.Second)
+			u.send(u.healthy, u.patch(150, 160))
+			require.Equal(u, http.StatusServiceUnavailable, (<-stale).Code, "after a success, tusd's hooks would run twice")
+			u.requireFinished()
+		})
+	})
 	t.Run("the successor finishes it, and nobody else", func(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
 			u.send(u.healthy, u.patch(0, 150))
@@ -610,6 +685,51 @@ func TestS3UploadResumesAfterItsTailIsLostInAnEmptyRequest(t *testing.T) {
 		last.Header.Set("Upload-Length", strconv.Itoa(len(u.file)))
 		require.Equal(u, http.StatusInternalServerError, u.instance(fine.at("write", 1, refused)).serve(last).Code)
 		u.requireResumed()
+	})
+}
+
+func TestS3EmptyRequestThatCompletesTheUploadLosesItsLock(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind   string
+		nth    int32
+		status int
+	}{
+		"while it fetches the tail": {"other", 3, http.StatusNoContent}, // after the info, and the tail's size
+		"while it writes the tail":  {"write", 1, http.StatusServiceUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				u.file = u.file[:102*kib]
+				u.create("Upload-Defer-Length", "1")
+				u.send(u.healthy, u.patch(0, 102))
+				last := u.patch(102, 102)
+				last.Header.Set("Upload-Length", strconv.Itoa(len(u.file)))
+				answers := u.instance(fine.at(c.kind, c.nth, hanging)).inBackground(last)
+				time.Sleep(time.Second)
+				u.loseLock()
+				require.Equal(u, c.status, (<-answers).Code)
+				u.requireResumed()
+			})
+		})
+	}
+}
+
+// The client resumes after the loss, and must not find the upload.
+func TestS3StoppedUploadIsRemovedDespiteALoss(t *testing.T) {
+	withS3Upload(t, func(u *s3Upload) {
+		composer := handler.NewStoreComposer()
+		newS3Store(u, u.bucket, fine.at("write", 1, hanging)).UseIn(composer)
+		tusdlock.New(u.locks.LockManager).UseIn(composer)
+		tusd, err := handler.NewHandler(handler.Config{StoreComposer: composer, NotifyUploadProgress: true, Logger: quiet})
+		require.NoError(u, err)
+		body, client := io.Pipe()
+		answers := instance{http.StripPrefix("/files/", tusd)}.inBackground(patch(u.url, "0", body))
+		_, _ = client.Write(u.file[:kib])
+		(<-tusd.UploadProgress).Upload.StopUpload(handler.HTTPResponse{})
+		time.Sleep(time.Second)
+		u.loseLock()
+		<-answers
+		require.Equal(u, http.StatusNotFound, u.healthy.serve(request("HEAD", u.url, nil)).Code)
 	})
 }
 
