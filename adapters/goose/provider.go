@@ -46,9 +46,9 @@ func New(manager *redislock.LockManager, key string, opts ...redislock.LockOptio
 // [goose.WithStore], use [Lock.NewProviderWithStore].
 //
 // If the lock is lost, the running migration finishes and is recorded, no further one begins, and the provider returns
-// [redislock.ErrLost]. Call Up again to do what is left. goose names the recorded migration as the one that failed, as it
-// may if the context ends just then, so check the version before a second Down or UpByOne. A migration that fails returns
-// only its own error. With [goose.WithDisableVersioning], all migrations run before the loss is reported.
+// [redislock.ErrLost]. Call Up, UpTo or DownTo again to do what is left. goose names the recorded migration as the one that
+// failed, as it may if the context ends just then, so a second Down or UpByOne goes one step too far. A migration that fails
+// returns only its own error. With [goose.WithDisableVersioning], all migrations run before the loss is reported.
 //
 // A release that Redis does not confirm is no error: the lock then ends with its lease.
 func (l *Lock) NewProvider(dialect goose.Dialect, db *sql.DB, fsys fs.FS, opts ...goose.ProviderOption) (*goose.Provider, error) {

@@ -269,6 +269,25 @@ func TestLossIsFoundBeforeTheDirtyMarkGoes(t *testing.T) {
 	})
 }
 
+func TestLossSaysWhetherTheStepIsRecorded(t *testing.T) {
+	inEachKind(t, func(t *testing.T, locks *redislocktest.Manager, db *journal, wrapped database.Driver) {
+		require.NoError(t, wrapped.SetVersion(1, true))
+		locks.Lose("key")
+		err := wrapped.SetVersion(1, false)
+		require.ErrorIs(t, err, redislock.ErrLost)
+		require.ErrorContains(t, err, "version 1, which is done and recorded")
+		requireClean(t, db, 1)
+	})
+	inEachKind(t, func(t *testing.T, locks *redislocktest.Manager, db *journal, wrapped database.Driver) {
+		require.NoError(t, wrapped.SetVersion(1, true))
+		locks.Lose("key")
+		db.refuses = 1
+		err := wrapped.SetVersion(1, false)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF)
+		require.NotContains(t, err.Error(), "recorded")
+	})
+}
+
 func TestLossInAPauseIsFoundBeforeTheNextMigration(t *testing.T) {
 	inEachKind(t, func(t *testing.T, locks *redislocktest.Manager, db *journal, wrapped database.Driver) {
 		require.NoError(t, wrapped.SetVersion(1, true))

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lib/pq"
 	"github.com/pressly/goose/v3"
 	"github.com/pressly/goose/v3/database"
 	"github.com/redis/go-redis/v9"
@@ -93,7 +94,10 @@ func TestNoTransactionWaitsForRedis(t *testing.T) {
 
 func TestFailedCommitIsReportedWithItsCauseAlone(t *testing.T) {
 	err := newSingle(t).up(t, "CREATE TABLE t (n int UNIQUE INITIALLY DEFERRED); INSERT INTO t VALUES (1), (1)", func() {})
-	require.EqualError(t, err, `partial migration error (type:go,version:1): pq: duplicate key value violates unique constraint "t_n_key"`)
+	var cause *pq.Error
+	require.ErrorAs(t, err, &cause)
+	require.Equal(t, "t_n_key", cause.Constraint)
+	require.EqualError(t, err, "partial migration error (type:go,version:1): "+cause.Error())
 }
 
 // A carelessStore ignores an error, which leaves the transaction aborted.

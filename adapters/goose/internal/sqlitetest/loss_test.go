@@ -104,6 +104,7 @@ func TestLossEndsTheMigrations(t *testing.T) {
 				}
 				_, err := migrate(t.Context())
 				require.ErrorIs(t, err, redislock.ErrLost)
+				require.ErrorContains(t, err, "done and recorded")
 				require.Equal(t, before+1, s.begun)
 				require.Equal(t, before+1, s.effects(t))
 
