@@ -14,18 +14,19 @@ import (
 // failure inside a 200, as GraphQL does. The responses are in the locks' Redis.
 func TestContract(t *testing.T) {
 	adaptertest.RequireContract(t, adaptertest.Adapter{
-		Lease:   30 * time.Second,
-		Key:     "idempotency:lock:*",
-		Retried: true,
-		Start: func(t *testing.T, _ adaptertest.Cell) adaptertest.Service {
+		Lease:    30 * time.Second,
+		Key:      "idempotency:lock:*",
+		Retried:  true,
+		Responds: true,
+		Start: func(t *testing.T, cell adaptertest.Cell) adaptertest.Service {
 			return adaptertest.Service{Instance: func(in adaptertest.Instance) func() bool {
 				config := idempotency.Config{Locks: in.Locks, Redis: in.Redis, Caller: nobody, Logger: slog.New(slog.DiscardHandler)}
 				h := behind(t, config, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 					if err := in.Work(r.Context()); err != nil {
 						w.WriteHeader(http.StatusInternalServerError)
-						return
+					} else if cell.Kind != adaptertest.WritesNothing {
+						w.WriteHeader(http.StatusOK)
 					}
-					w.WriteHeader(http.StatusOK)
 				}))
 				return func() bool { return send(h, "key", "tea").Code == http.StatusOK }
 			}}
@@ -33,14 +34,14 @@ func TestContract(t *testing.T) {
 		Exceptions: []adaptertest.Exception{{
 			Rule: adaptertest.RuleA,
 			When: func(c adaptertest.Cell) bool {
-				return c.Kind == adaptertest.ReturnsNil && (c.Has(adaptertest.Silent, adaptertest.Broken) ||
+				return c.HidesStop() && (c.Has(adaptertest.Silent, adaptertest.Broken) ||
 					c.Rival && c.Has(adaptertest.ForgottenBefore, adaptertest.ForgottenDuring))
 			},
 			Reason: "a handler must stop if its key cannot be taken again, and nothing in HTTP tells a failure inside a 200 from a success",
 		}, {
 			Rule: adaptertest.RuleB,
 			When: func(c adaptertest.Cell) bool {
-				return c.Rival && (c.Has(adaptertest.ForgottenAtEnd) || c.LosesLock() && c.Kind == adaptertest.IgnoresContext)
+				return c.Rival && (c.Has(adaptertest.ForgottenAtEnd) || c.LosesLock() && !c.Heeds())
 			},
 			Reason: "a retry that finds the key free runs beside a handler that does not stop in time, as it does without the middleware",
 		}},

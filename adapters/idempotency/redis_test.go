@@ -134,9 +134,13 @@ func TestClosedIdleConnectionsFailNoRequest(t *testing.T) {
 	})
 	leaveClosedConnections := func() {
 		var conns []*redis.Conn
-		for range 15 {
+		for tries := 0; len(conns) < 15; tries++ {
 			conn := client.Conn()
-			require.NoError(t, conn.Ping(t.Context()).Err())
+			if err := conn.Ping(t.Context()).Err(); err != nil { // the pool may still have some of those closed before
+				require.Less(t, tries, 2*15, err)
+				require.NoError(t, conn.Close())
+				continue
+			}
 			conns = append(conns, conn)
 		}
 		for _, conn := range conns {

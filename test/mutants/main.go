@@ -7,7 +7,7 @@
 // Run it in the folder test. It needs what the tests need: a redis-server.
 //
 // A mutant is a patch in this folder: a header, and a unified diff (as of git diff) of files of the root
-// module. Its name is gN-what-breaks.patch for guarantee N, or begins with a topic that has no number, such as fence.
+// module or an adapter. Its name is gN-what-breaks.patch for guarantee N, or begins with a topic that has no number, such as fence.
 //
 //	breaks: G8 a release removes whatever it finds under the key
 //	caught: TestUnlockEdgeCases/redis/taken_away

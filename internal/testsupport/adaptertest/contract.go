@@ -44,6 +44,8 @@ const (
 	AwayWhenDue     Fault = "away when due"        // connections are refused for 3 s, and the keys stay
 	AwayDuring      Fault = "away during"          // likewise, over the first renewal
 	AwayAtEnd       Fault = "away at the end"      // likewise, from 100 ms before the first step ends
+	ErrorsWhenDue   Fault = "errors when due"      // as AwayWhenDue, but Redis answers with LOADING, and then with BUSY
+	ErrorsAtEnd     Fault = "errors at the end"    // likewise, as AwayAtEnd
 	Silent          Fault = "silent"               // for 2 s longer than the lease, within the first step
 	Broken          Fault = "broken"               // by an operator, during the first step
 )
@@ -54,7 +56,10 @@ type Kind string
 const (
 	ReturnsError   Kind = "returns the error"
 	ReturnsNil     Kind = "stops and returns nil"
+	StopsSlowly    Kind = "stops slowly and returns nil" // it cleans up for 2 s
+	WritesNothing  Kind = "stops and writes nothing"     // as ReturnsNil, but the handler never responds; see Adapter.Responds
 	IgnoresContext Kind = "ignores its context"
+	AsksWhenDone   Kind = "asks Err when it is done" // as for a log record; it ignores the answer
 )
 
 // A Cell is one situation.
@@ -72,6 +77,12 @@ func (c Cell) LosesLock() bool {
 	return c.Has(ForgottenBefore, ForgottenDuring, ForgottenAtEnd, Silent, Broken)
 }
 
+// Heeds reports whether the cell's work stops when its context ends.
+func (c Cell) Heeds() bool { return c.Kind != IgnoresContext && c.Kind != AsksWhenDone }
+
+// HidesStop reports whether the cell's work stops, and then claims a success.
+func (c Cell) HidesStop() bool { return c.Kind == ReturnsNil || c.Kind == StopsSlowly }
+
 // An Adapter describes one piece of work under an adapter: a task, a request, a scheduled run, a set of migrations.
 type Adapter struct {
 	// Lease is that of the adapter's lock. The first step takes one and a half leases and 3 s.
@@ -87,6 +98,9 @@ type Adapter struct {
 	// Retried says that a client or a supervisor repeats the delivery. The suite then does so every 2 s, for at most five
 	// leases, until the piece is reported as done, and once more at the end, as after a lost response.
 	Retried bool
+
+	// Responds says that the work is a handler that writes a response. It must write none if the cell's kind is WritesNothing.
+	Responds bool
 
 	// Start sets up what the instances of one cell share, such as a database. It runs in the cell's synctest bubble, whose
 	// clock is at midnight, so nothing may wait for a socket. What it and the instances start must end in t.Cleanup.
@@ -138,8 +152,8 @@ func NoContext(reason string) Exception {
 	return Exception{Rule: Impossible, When: func(c Cell) bool { return c.Kind != IgnoresContext }, Reason: reason}
 }
 
-// RequireContract plays each fault, with and without a rival, on each kind of work, and judges the adapter by rules A to C.
-// Each cell is a subtest in fake time, on a Redis in memory. One that fails prints what happened when.
+// RequireContract plays each fault, with and without a rival, on several kinds of work, and judges the adapter by rules A
+// to C. Each cell is a subtest in fake time, on a Redis in memory. One that fails prints what happened when.
 // adapters/cron/contract_test.go is an example.
 func RequireContract(t *testing.T, adapter Adapter) {
 	for _, e := range adapter.Exceptions {
@@ -147,7 +161,7 @@ func RequireContract(t *testing.T, adapter Adapter) {
 			t.Fatalf("an exception to rule %s has no reason", e.Rule)
 		}
 	}
-	for _, cell := range cells() {
+	for _, cell := range cells(adapter) {
 		exceptions := slices.DeleteFunc(slices.Clone(adapter.Exceptions), func(e Exception) bool { return !e.When(cell) })
 		if slices.ContainsFunc(exceptions, func(e Exception) bool { return e.Rule == Impossible }) {
 			continue
@@ -166,10 +180,21 @@ func RequireContract(t *testing.T, adapter Adapter) {
 	}
 }
 
-func cells() (all []Cell) {
-	for _, fault := range []Fault{NoFault, ForgottenBefore, ForgottenDuring, ForgottenAtEnd, AwayWhenDue, AwayDuring, AwayAtEnd, Silent, Broken} {
+func cells(adapter Adapter) (all []Cell) {
+	for _, fault := range []Fault{NoFault, ForgottenBefore, ForgottenDuring, ForgottenAtEnd,
+		AwayWhenDue, AwayDuring, AwayAtEnd, ErrorsWhenDue, ErrorsAtEnd, Silent, Broken} {
+		kinds := []Kind{ReturnsError, IgnoresContext} // under a lock that stands, a stop breaks rule C however it ends
+		switch {
+		case Cell{Fault: fault}.LosesLock():
+			kinds = append(kinds, ReturnsNil, StopsSlowly, AsksWhenDone)
+		case fault == NoFault: // a rival may interrupt the work
+			kinds = append(kinds, ReturnsNil)
+		}
+		if adapter.Responds && slices.Contains(kinds, ReturnsNil) {
+			kinds = append(kinds, WritesNothing)
+		}
 		for _, rival := range []bool{false, true} {
-			for _, kind := range []Kind{ReturnsError, ReturnsNil, IgnoresContext} {
+			for _, kind := range kinds {
 				all = append(all, Cell{fault, rival, kind})
 			}
 		}

@@ -29,6 +29,15 @@ func TestSuiteFindsTheFaultsOfCarelessAdapters(t *testing.T) {
 		"lets the rival repeat":  {cell: Cell{ForgottenAtEnd, true, ReturnsError}, work: plain, want: []Rule{RuleB}},
 		"lets the client repeat": {cell: Cell{NoFault, false, ReturnsError}, adapter: Adapter{Retried: true}, work: plain, want: []Rule{RuleB}},
 		"tries once":             {cell: Cell{AwayWhenDue, false, ReturnsError}, work: plain, want: []Rule{RuleC}},
+		"gives up at an error":   {cell: Cell{ErrorsWhenDue, false, ReturnsError}, work: plain, want: []Rule{RuleC}},
+		"believes a late nil": {cell: Cell{Broken, false, StopsSlowly}, want: []Rule{RuleA}, work: func(ctx context.Context, in Instance) error {
+			ended := make(chan time.Time, 1)
+			context.AfterFunc(ctx, func() { ended <- time.Now() })
+			if err := in.Work(ctx); err != nil || time.Since(<-ended) < time.Second {
+				return ctx.Err()
+			}
+			return nil
+		}},
 		"does not tell the work": {cell: Cell{Broken, false, ReturnsError}, want: []Rule{RuleB}, work: func(ctx context.Context, in Instance) error {
 			return in.Work(context.WithoutCancel(ctx))
 		}},

@@ -23,6 +23,7 @@ const (
 
 	shortOutage = 3 * time.Second
 	lastMoment  = 100 * time.Millisecond // of the first step
+	cleanUp     = 2 * time.Second        // of work that stops slowly
 	rivalDelay  = 10 * time.Millisecond
 	retryPause  = 2 * time.Second
 )
@@ -37,6 +38,7 @@ type scene struct {
 	began time.Time
 	ids   sync.Map // for each instance, how the owner values of its manager begin
 
+	refusal              refusal // of the instances' clients
 	due, begun, striking atomic.Bool
 	struck               chan struct{} // closed after the fault
 
@@ -70,7 +72,7 @@ func play(t *testing.T, adapter Adapter, cell Cell) (breaches map[Rule]string, s
 	}
 	time.Sleep(time.Second)
 	s.due.Store(true)
-	s.strike(AwayWhenDue)
+	s.strike(AwayWhenDue, ErrorsWhenDue)
 	s.strikeIfGranted()
 	deliveries.Go(func() { s.insist(toFirst) })
 	s.await(deliveries.Wait)
@@ -102,7 +104,9 @@ func (s *scene) await(f func()) {
 
 // start starts an instance, and returns a deliver whose reports are judged.
 func (s *scene) start(service Service, name string) (deliver func() bool) {
-	client := s.site.Client()
+	client, data := s.site.Client(), s.site.Client()
+	client.AddHook(&s.refusal)
+	data.AddHook(&s.refusal)
 	if name == first && s.Fault == ForgottenBefore {
 		client.AddHook(afterReply(s.strikeIfGranted))
 	}
@@ -115,7 +119,7 @@ func (s *scene) start(service Service, name string) (deliver func() bool) {
 	plain := service.Instance(Instance{
 		IsRival: name == rival,
 		Locks:   locks,
-		Redis:   s.site.Client(),
+		Redis:   data,
 		Work:    func(ctx context.Context) error { return s.work(ctx, name) },
 		Next:    func(ctx context.Context) error { return s.next(ctx, name) },
 	})
@@ -154,16 +158,16 @@ func (s *scene) work(ctx context.Context, name string) error {
 	if !s.pass(ctx, whole-early-lastMoment) {
 		return s.stop(ctx, name, 0)
 	}
-	if s.Kind != IgnoresContext && s.lacksLock(name) {
+	if s.Heeds() && s.lacksLock(name) {
 		s.breach(RuleB, "%s works on without the lock, and its context has not ended", name)
 	}
 	if isFirstRun {
-		s.strike(ForgottenAtEnd, AwayAtEnd)
+		s.strike(ForgottenAtEnd, AwayAtEnd, ErrorsAtEnd)
 	}
 	if !s.pass(ctx, lastMoment) {
 		return s.stop(ctx, name, 0)
 	}
-	return s.finish(name, 0)
+	return s.finish(ctx, name, 0)
 }
 
 // next is the second step.
@@ -178,12 +182,12 @@ func (s *scene) next(ctx context.Context, name string) error {
 	if !s.pass(ctx, time.Second) {
 		return s.stop(ctx, name, 1)
 	}
-	return s.finish(name, 1)
+	return s.finish(ctx, name, 1)
 }
 
 // pass works for d, and reports whether the work goes on.
 func (s *scene) pass(ctx context.Context, d time.Duration) bool {
-	if s.Kind == IgnoresContext {
+	if !s.Heeds() {
 		time.Sleep(d)
 		return true
 	}
@@ -205,14 +209,20 @@ func (s *scene) stop(ctx context.Context, name string, step int) error {
 	if !s.LosesLock() {
 		s.breach(RuleC, "%s is cut short: %v", name, context.Cause(ctx))
 	}
-	if s.Kind == ReturnsNil {
-		return nil
+	switch s.Kind {
+	case ReturnsError:
+		return ctx.Err()
+	case StopsSlowly:
+		time.Sleep(cleanUp)
 	}
-	return ctx.Err()
+	return nil
 }
 
-func (s *scene) finish(name string, step int) error {
+func (s *scene) finish(ctx context.Context, name string, step int) error {
 	s.note("%s finishes step %d", name, step)
+	if s.Kind == AsksWhenDone {
+		s.note("its context's error is %v", ctx.Err())
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finished[step]++
@@ -269,6 +279,9 @@ func (s *scene) strike(now ...Fault) {
 		}
 	case AwayWhenDue, AwayDuring, AwayAtEnd:
 		s.interrupt(shortOutage, s.site.Down, s.site.Up)
+	case ErrorsWhenDue, ErrorsAtEnd:
+		s.interrupt(shortOutage, func() { s.refusal.set(loading) }, func() { s.refusal.set("") })
+		time.AfterFunc(shortOutage/6, func() { s.refusal.set(busy) })
 	case Silent:
 		s.interrupt(s.Lease+2*time.Second, func() { s.site.Slow(time.Hour) }, func() { s.site.Slow(0) })
 	case Broken:
@@ -339,24 +352,5 @@ func (s *scene) breach(rule Rule, format string, args ...any) {
 	defer s.mu.Unlock()
 	if s.breaches[rule] == "" {
 		s.breaches[rule] = fmt.Sprintf(format, args...)
-	}
-}
-
-// afterReply is a hook that is called between a reply of Redis and its caller.
-type afterReply func()
-
-func (afterReply) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (f afterReply) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		defer f()
-		return next(ctx, cmd)
-	}
-}
-
-func (f afterReply) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		defer f()
-		return next(ctx, cmds)
 	}
 }
