@@ -107,6 +107,8 @@ func (c *console) startRelay(program string) (reports io.Reader, err error) {
 	return reports, nil
 }
 
+func (c *console) isRelay(id int) bool { return c != nil && c.relay.Process.Pid == id }
+
 // foreground returns the foreground process group of a terminal, or 0.
 func foreground(f *os.File) int {
 	group, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)

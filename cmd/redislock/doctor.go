@@ -472,11 +472,13 @@ func (x *examination) events(ctx context.Context, name string, node *redis.Clien
 			missing += string(f)
 		}
 	}
-	turnOn := fmt.Sprintf("To turn them on, run CONFIG SET %s %s, and put that value into the server's or the provider's settings", setting, have+missing)
+	const whether = "Events can harm other applications: see https://github.com/redislock/redislock/blob/main/docs/redis.md#keyspace-events " +
+		"for who should turn them on, and who should not"
+	turnOn := fmt.Sprintf("%s. If you should, run CONFIG SET %s %s, and put that value into the server's or the provider's settings", whether, setting, have+missing)
 	switch {
 	case err != nil:
-		x.add(name, check, warning, "unknown, because CONFIG GET fails (%v). %s. To turn them on, add %s to %s in the server's or the provider's settings",
-			err, without, needed, setting)
+		x.add(name, check, warning, "unknown, because CONFIG GET fails (%v). %s. %s. If you should, add %s to %s in the server's or the provider's settings",
+			err, without, whether, needed, setting)
 	case !known:
 		x.add(name, check, good, "the server has no setting %s. %s", setting, without)
 	case missing == "":

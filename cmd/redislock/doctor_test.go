@@ -310,7 +310,7 @@ func TestDoctorWarnsOfWhatPollingLosesWithARenamedCommand(t *testing.T) {
 func TestDoctorAcceptsAServerWithoutEventsAndSaysHowToTurnThemOn(t *testing.T) {
 	s, _, client := serve(t)
 	off := findings(t, s, 0)["keyspace events"]
-	says(t, off, good, "handed over at once", "once a second", "every 100 ms")
+	says(t, off, good, "handed over at once", "once a second", "every 100 ms", "docs/redis.md#keyspace-events")
 	require.NotContains(t, off.Text, "switches them on")
 	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], good, "only at its next try")
 
@@ -322,7 +322,7 @@ func TestDoctorAcceptsAServerWithoutEventsAndSaysHowToTurnThemOn(t *testing.T) {
 	require.NotContains(t, on.Text, "Without events")
 
 	tell(t, client, "acl setuser default -config")
-	says(t, findings(t, s, 0)["keyspace events"], warning, "unknown", "add Kgxe to notify-keyspace-events")
+	says(t, findings(t, s, 0)["keyspace events"], warning, "unknown", "docs/redis.md#keyspace-events", "add Kgxe to notify-keyspace-events")
 }
 
 func TestDoctorPromisesAQuorumAHandoverWithoutEvents(t *testing.T) {

@@ -3,10 +3,10 @@
 // Redislock is a tool for operators and shell scripts. It runs commands while holding a lock, and shows the holders and
 // waiters of locks. The README lists its commands and exit codes.
 //
-// supervise.go ensures that none of a command's processes outlives the lock. group.go manages those processes, watchdog.go
-// kills them if this process is killed, gate.go delays their start until the watchdog runs, and console.go shares
-// the terminal with them. address.go reads URLs, server.go makes clients of them, and probe.go explains why a server
-// cannot be used. doctor.go examines the servers, with the experiments in doctor_*.go.
+// supervise.go ensures that none of a command's processes outlives the lock, except for those that leftovers.go spares.
+// group.go manages those processes, watchdog.go kills them if this process is killed, gate.go delays their start until the
+// watchdog runs, and console.go shares the terminal with them. address.go reads URLs, server.go makes clients of them, and
+// probe.go explains why a server cannot be used. doctor.go examines the servers, with the experiments in doctor_*.go.
 package main
 
 import (

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released up to dd460ab4. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to a4310bf3. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()
@@ -22,7 +22,7 @@ func TestReleasedFlags(t *testing.T) {
 		common = "url,u:stringArray=[] quorum:bool=false cluster:bool=false sentinel:string= json:bool=false " +
 			"tls:bool=false cacert:string= cert:string= key:string= prefix:string= quiet,q:bool=false failover-cluster:bool=false "
 		job = "ttl:duration=15s grace:duration=0 command,c:string= keyspace-events:string=passive poll:duration=0 restart-guard:duration=0 " +
-			"replicas:int=0 "
+			"replicas:int=0 leftover-wait:duration=10s single-child:bool=false "
 		run = job + "try,n:bool=false wait,w:duration=0 min-hold:duration=0 shared,s:bool=false exclusive,x:bool=false " +
 			"permits:int64=0 nonblock,n:bool=false nonblocking,n:bool=false nb,n:bool=false timeout,w:duration=0 " +
 			"conflict-exit-code,E:int=75"

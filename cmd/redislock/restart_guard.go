@@ -10,23 +10,7 @@ import (
 	"time"
 )
 
-// This file has what doctor and inspect say of the restart guard. They only read, so they start no pause.
-
-// pauseKey expires with the pause that a manager has last seen. A cluster has one for each slot.
-const pauseKey = "redislock:pause"
-
-// pauseLeft returns how much is left of a pause that covers all keys, or 0 if none is known.
-func (a *app) pauseLeft(ctx context.Context) time.Duration {
-	if a.server.quorum || a.server.cluster {
-		return 0
-	}
-	clients, err := a.server.clients()
-	if err != nil {
-		return 0
-	}
-	defer discard(clients...)
-	return max(clients[0].PTTL(ctx, pauseKey).Val(), 0)
-}
+// This file has what doctor says of the restart guard. It only reads, so it starts no pause.
 
 // readMarker returns INFO replication as a script sees it, the server's clock in ms, and the marker.
 const readMarker = `
@@ -37,7 +21,7 @@ return {redis.call('INFO', 'replication'), string.format('%.0f', time[1] * 1000 
 // reply to INFO.
 func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	const check = "restart guard"
-	keys, pause := []string{"redislock:history", "redislock:probe"}, pauseKey // of two slots, as in the library
+	keys, pause := []string{"redislock:history", "redislock:probe"}, "redislock:pause" // of two slots, as in the library
 	if t.slots {
 		tag := ":" + t.scratch[strings.Index(t.scratch, "{"):strings.Index(t.scratch, "}")+1]
 		keys, pause = []string{keys[0] + tag}, pause+tag

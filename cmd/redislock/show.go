@@ -119,7 +119,8 @@ func (a *app) inspectCommand() *cobra.Command {
 				}
 				s := survey.StateOf(info)
 				s.Leader, s.Proclaim = leaderOf(ctx, m, key, info)
-				s.PausedFor = max(s.PausedFor, a.pauseLeft(ctx).Seconds())
+				pause, _ := m.GuardPause(ctx) // without an answer, the key's state is still worth showing
+				s.PausedFor = max(s.PausedFor, pause.Seconds())
 				a.showWith(info, s)
 				return nil
 			})
