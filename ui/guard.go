@@ -10,11 +10,8 @@ import (
 	"github.com/redislock/redislock/ui/survey"
 )
 
-// The page learns of the restart guard's pause from a key that expires with it. A cluster and a quorum have no such
-// key. There it learns from the calls that are refused in this process, and from the callers that wait in any.
-
-// pauseKey is described at LockManager.Inspect.
-const pauseKey = "redislock:pause"
+// The page learns of the restart guard's pause from GuardPause. A cluster and a quorum have no pause that covers all
+// keys. There it learns from the calls that are refused in this process, and from the callers that wait in any.
 
 // A guardPause is the time for which the restart guard holds new locks back.
 type guardPause struct {
@@ -25,11 +22,11 @@ type guardPause struct {
 // readPause returns the end of the pause by this machine's clock, or zero if Redis has none.
 func readPause(ctx context.Context, m *redislock.LockManager) (time.Time, error) {
 	asked := time.Now()
-	info, err := m.Inspect(ctx, pauseKey)
-	if err != nil || len(info.Holders) == 0 {
+	left, err := m.GuardPause(ctx)
+	if left == 0 {
 		return time.Time{}, err
 	}
-	return asked.Add(info.Holders[0].Left), nil
+	return asked.Add(left), nil
 }
 
 // noteRefusal records the end of the pause, if that is why a call has failed. The caller holds p.mu.

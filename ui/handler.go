@@ -64,7 +64,11 @@ var index = template.Must(template.ParseFS(static, "index.html"))
 
 func (p *Page) serveIndex(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	_ = index.Execute(w, map[string]string{"Title": p.title}) // fails only if the client is gone
+	fields := struct{ Title, Pattern string }{Title: p.title}
+	if p.pattern != "*" {
+		fields.Pattern = survey.Display(p.pattern)
+	}
+	_ = index.Execute(w, fields) // fails only if the client is gone
 }
 
 // serveJSON writes all locks that match the query, without a limit, as an array with one object per line of text. If

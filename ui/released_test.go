@@ -19,7 +19,7 @@ import (
 	redislockui "github.com/redislock/redislock/ui"
 )
 
-// The routes and JSON fields in this file were released up to dd460ab4. Others may be added, but these may not change.
+// The routes and JSON fields in this file were released up to a4310bf3. Others may be added, but these may not change.
 
 // request returns the answer to a request that lasts at most half a second.
 func request(t *testing.T, page http.Handler, method, path string) *httptest.ResponseRecorder {
@@ -111,7 +111,7 @@ func TestReleasedJSONFieldsStillExist(t *testing.T) {
 		"list[]": state + marks + rest + odd, "list[].holders[]": holder,
 		"one": state + rest + odd + " limit:float64 possible_deadlock:bool", "one.holders[]": holder + " foreign:bool", "one.queue[]": party,
 		"event": "at:float64 now:float64 took_seconds:float64 failure:string locks:float64 waiting:float64 " +
-			"contended:float64 found:float64 can_break:bool possible_deadlocks[]:string",
+			"contended:float64 handovers:float64 found:float64 can_break:bool possible_deadlocks[]:string",
 		"event.rows[]": state + marks + rest, "event.rows[].holders[]": holder,
 		"event.longest": state,
 		"event.key":     state + " circle:bool failure:string", "event.key.holders[]": holder, "event.key.queue[]": party,
@@ -155,7 +155,14 @@ func TestReleasedJSONFieldsStillExist(t *testing.T) {
 	})
 }
 
-func TestReleasedJSONFieldOfTheRestartGuardStillExists(t *testing.T) {
+func TestReleasedJSONFieldOfAnUnlistedKeyStillExists(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		page, _ := observed(t)
+		require.Contains(t, request(t, page, "GET", "/events?key_display=%22a%22...%230123456789abcdef").Body.String(), `"unlisted":true`)
+	})
+}
+
+func TestReleasedJSONFieldsOfTheRestartGuardStillExist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, err := redislockui.New()
 		require.NoError(t, err)
@@ -165,6 +172,9 @@ func TestReleasedJSONFieldOfTheRestartGuardStillExists(t *testing.T) {
 		for _, path := range []string{"/locks.json", "/locks.json?key=key"} {
 			require.Regexp(t, `"paused_seconds": ?\d`, get(page, path).Body.String(), path)
 		}
+		events := request(t, page, "GET", "/events").Body.String()
+		require.Regexp(t, `"restart_guard":\{[^}]*"left_seconds":\d`, events)
+		require.Regexp(t, `"restart_guard":\{[^}]*"all_keys":true`, events)
 	})
 }
 

@@ -18,9 +18,10 @@ function top(value) {
 }
 
 export class Plot {
-  // bound, if it is given, says why the values are only lower bounds.
-  constructor(title, bound) {
+  // peaks says that each value is the peak of several readings. bound, if it is given, says why they are only lower bounds.
+  constructor(title, { peaks, bound } = {}) {
     this.title = title;
+    this.peaks = peaks;
     this.mark = bound ? "≥ " : "";
     this.now = document.createElement("output");
     this.now.ariaLive = "off"; // or each reading would be read out
@@ -36,7 +37,7 @@ export class Plot {
   }
 
   // show draws values of equal steps, in ms, the last of which ends at a time. null: not known.
-  // marks has how many locks were lost in each step. newest is the newest reading, if the values are peaks of several.
+  // marks has how many locks were lost in each step. newest is the newest reading, if there is one.
   show(values, { marks, newest, step, end }) {
     Object.assign(this, { values, marks, newest, step, end });
     this.draw();
@@ -79,16 +80,14 @@ export class Plot {
       lost += n;
     });
 
-    let last = values.length - 1;
-    while (last > 0 && values[last] === null) last--;
-    let says = values[last] === null ? "not known yet" : `${this.mark}${round(this.newest ?? values[last])} ${this.time ? `at ${this.time}` : "now"}`;
-    let summary = values[last] === null ? says : `${says}, peak ${this.mark}${round(most)}`;
+    let says = Number.isFinite(this.newest) ? `${this.mark}${round(this.newest)} ${this.time ? `at ${this.time}` : "now"}` : "not known";
+    let summary = values.every((v) => v === null) ? says : `${says}, peak ${this.mark}${round(most)}`;
     if (marks) summary += `; ${lost} locks lost`;
     if (this.pointer !== undefined) {
       const i = Math.min(values.length - 1, Math.max(0, Math.floor(this.pointer / width * values.length)));
       const time = new Date(end - (values.length - i) * step).toLocaleTimeString("en-GB");
       parts.push(shape("line", { class: "here", x1: x(i), x2: x(i), y1: 0, y2: height }));
-      says = `${time}: ${values[i] === null ? "not known" : `${this.newest === undefined ? "" : "peak "}${this.mark}${round(values[i])}`}${marks?.[i] ? `, ${marks[i]} lost` : ""}`;
+      says = `${time}: ${values[i] === null ? "not known" : `${this.peaks ? "peak " : ""}${this.mark}${round(values[i])}`}${marks?.[i] ? `, ${marks[i]} lost` : ""}`;
     }
     svg.replaceChildren(...parts);
     svg.setAttribute("aria-label", `${this.title}: ${summary}`);

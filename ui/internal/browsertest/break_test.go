@@ -21,6 +21,8 @@ const (
 	dialog   = `document.querySelector("#breaking")`
 	failure  = `document.querySelector("#breaking[open] #breaking-failure")`
 	progress = `document.querySelector("#breaking[open] #breaking-progress")`
+
+	confirmation = `document.querySelector("#confirmation")`
 )
 
 func TestBreakBehindBasicAuthentication(t *testing.T) {
@@ -162,9 +164,15 @@ func TestSlowBreakTellsItsProgressAndOutcome(t *testing.T) {
 }
 
 func TestBreakWithTheKeyboardAlone(t *testing.T) {
+	for _, width := range []int64{375, 1024} {
+		t.Run(fmt.Sprint(width), func(t *testing.T) { breakWithTheKeyboard(t, width) })
+	}
+}
+
+func breakWithTheKeyboard(t *testing.T, width int64) {
 	s := newScene(t)
 	locks := s.holdMany(90)
-	s.do(chromedp.EmulateViewport(1024, 768), chromedp.Navigate(s.url+"?sort=key"))
+	s.do(chromedp.EmulateViewport(width, 768), chromedp.Navigate(s.url+"?sort=key"))
 	s.until(rowOf("order:0089"))
 	s.text(rowOf("order:0065") + `.querySelector(".key").focus(), ""`)
 	s.do(chromedp.KeyEvent("\t"), chromedp.KeyEvent(kb.Enter))
@@ -178,8 +186,12 @@ func TestBreakWithTheKeyboardAlone(t *testing.T) {
 	s.shows(chosen, "You broke the lock of billing")
 	require.ErrorIs(t, locks[66].Unlock(), redislock.ErrLost)
 
+	s.do(chromedp.KeyEvent(kb.Enter)) // once too often
+	s.until("!" + rowOf("order:0066"))
+	s.until(chosen + ".contains(document.activeElement) && " + inView(confirmation))
+	s.shows(confirmation, "You broke the lock of billing")
+
 	next := `document.activeElement.textContent === "order:0067" && ` + inView("document.activeElement")
-	s.until("!" + rowOf("order:0066") + " && " + next)
 	s.do(chromedp.KeyEvent(kb.Escape))
 	s.until(chosen + ".hidden && " + next)
 	s.noComplaints()
@@ -210,6 +222,22 @@ func TestBreakDialogSpeaksToAnOperator(t *testing.T) {
 	require.ErrorContains(t, reader.Err(), "it hangs yet again")
 	s.until(`document.querySelectorAll("#chosen .grave").length === 1 && ` + chosen + `.contains(document.activeElement)`)
 	s.accessible()
+	s.noComplaints()
+}
+
+// Both holders have the same name.
+func TestBreakOnAPausedPageNamesTheHolderAndShowsTheNext(t *testing.T) {
+	s := newScene(t)
+	s.hold("shipping", "order:42")
+	info, err := s.process("shipping").Inspect(t.Context(), "order:42")
+	require.NoError(t, err)
+	s.queue("order:42", 1)
+	s.do(chromedp.Navigate(s.url + "?key=order:42"))
+	s.shows(chosen, "1 waiting")
+	s.click("#pause")
+	s.breakChosen()
+	s.shows(chosen, "Held exclusively.*Nobody is waiting")
+	require.Contains(t, s.text(confirmation+".textContent"), "You broke the lock of shipping (id "+info.Holders[0].ID+")")
 	s.noComplaints()
 }
 

@@ -54,6 +54,16 @@ func (s *scene) hold(process, key string, opts ...redislock.LockOption) *redislo
 	return lock
 }
 
+// lose lets the page's process take a lock, and breaks that.
+func (s *scene) lose(key string) {
+	s.t.Helper()
+	lock := s.hold("page", key)
+	info, err := s.process("page").Inspect(s.t.Context(), key)
+	require.NoError(s.t, err)
+	require.NoError(s.t, s.process("page").Break(s.t.Context(), key, info.Holders[0].ID))
+	<-lock.Done()
+}
+
 // rowOf returns JavaScript for the row of a key.
 func rowOf(key string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll("tbody tr")].find(tr => tr.querySelector(".key").textContent === %q)`, survey.Display(key))

@@ -4,14 +4,17 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	redislockui "github.com/redislock/redislock/ui"
 	"github.com/redislock/redislock/ui/survey"
 )
 
@@ -19,6 +22,9 @@ const (
 	state = `document.querySelector("#state")`
 	age   = `document.querySelector("#age")`
 	plot  = `document.querySelector("#plots output")`
+
+	figures = `document.querySelector("#figures")`
+	none    = `document.querySelector("#none:not([hidden])")`
 )
 
 func TestFrozenRedisIsNotShownAsLive(t *testing.T) {
@@ -122,6 +128,50 @@ func TestListSaysThatItEnds(t *testing.T) {
 		s.until(fmt.Sprintf(`document.querySelectorAll("tbody tr").length === %d`, rows))
 	}
 	require.Contains(t, s.text(`document.querySelector("#list").innerText.slice(-200)`), "the first 1,000 of 1,005")
+}
+
+func TestFocusGoesToTheNewRowsWhenNoMoreCanBeShown(t *testing.T) {
+	s := newScene(t)
+	s.holdMany(150)
+	s.do(chromedp.Navigate(s.url + "?sort=key"))
+	s.until(rowOf("order:0099"))
+	s.text(`document.querySelector("#more").focus(), ""`)
+	s.do(chromedp.KeyEvent(kb.Enter))
+	s.until(rowOf("order:0149"))
+	s.until(`document.activeElement.textContent === "order:0100" && ` + inView("document.activeElement"))
+}
+
+func TestListOfLossesSaysThatItEndsAndOpensAtItsBeginning(t *testing.T) {
+	s := newScene(t)
+	s.holdMany(30)
+	for i := range 101 {
+		s.lose(fmt.Sprint("own:", i))
+	}
+	s.do(chromedp.EmulateViewport(800, 600), chromedp.Navigate(s.url))
+	s.until(rowOf("order:0029"))
+	s.shows(figures, "Lost by this process101 of which 101 broken")
+	s.shows(`document.querySelector("#mishaps")`, "The last 100 lost")
+	s.click("#to-mishaps")
+	s.until(inView(`document.querySelector("#mishaps li")`))
+}
+
+func TestPatternIsShownAsText(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "stuck")
+	s.do(chromedp.Navigate(s.url))
+	s.until(rowOf("stuck"))
+	require.NotContains(t, s.text("document.body.innerText"), "match")
+
+	page, err := redislockui.New(redislockui.WithPattern(hostile + "*"))
+	require.NoError(t, err)
+	s.process("another page", redislock.WithObserver(page))
+	s.do(chromedp.EmulateViewport(320, 568), chromedp.Navigate(serve(t, page).URL))
+	s.shows(none, "^"+regexp.QuoteMeta("No lock matches "+hostile+"*.")+"$")
+	s.hold("billing", hostile+"1")
+	s.until(rowOf(hostile + "1"))
+	require.Contains(t, s.text("document.body.innerText"), "only locks that match "+hostile+"*")
+	s.accessible()
+	s.noComplaints()
 }
 
 func TestViewerIsToldWhyItIsRefused(t *testing.T) {
