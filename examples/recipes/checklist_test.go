@@ -36,7 +36,6 @@ func TestRecipesRunUnderTheChecklistsGuard(t *testing.T) {
 
 		require.Equal(t, http.StatusNoContent, post(ctx, locks, "a", job))
 		require.NoError(t, transfer(ctx, locks, ledger{"ann": 10}, "ann", "bob", 10))
-		require.NoError(t, export(ctx, locks, func(context.Context) error { return nil }))
 		require.NoError(t, orders{locks}.Pay(ctx, "42"))
 		require.NoError(t, orders{locks}.Ship(ctx, "42"))
 

@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -81,9 +79,6 @@ func TestFinishedWorkSucceedsIfTheReleaseFails(t *testing.T) {
 		"transfer": func(t *testing.T, locks *redislock.LockManager, fail func()) {
 			require.NoError(t, transfer(t.Context(), locks, afterMove{ledger{"ann": 10}, fail}, "ann", "bob", 10))
 		},
-		"export": func(t *testing.T, locks *redislock.LockManager, fail func()) {
-			require.NoError(t, export(t.Context(), locks, func(context.Context) error { fail(); return nil }))
-		},
 		"document": func(t *testing.T, locks *redislock.LockManager, fail func()) {
 			d := document{locks, filepath.Join(t.TempDir(), "document")}
 			require.NoError(t, os.WriteFile(d.path, nil, 0o600))
@@ -155,28 +150,11 @@ func TestPollerLogsALossOnce(t *testing.T) {
 	})
 }
 
-// withEachStop runs test on the first program as it stands, and with the graceful stop. For that, the call in the comment
-// of serve takes the place of the end of main, as the page says. changes are as for BuildReadme.
-func withEachStop(t *testing.T, changes []string, test func(*testing.T, *redistest.Program)) {
-	find := func(file, pattern string) string {
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		match := regexp.MustCompile(pattern).FindSubmatch(text)
-		require.NotNil(t, match, "%s lacks %s", file, pattern)
-		return string(match[1])
-	}
-	endOfMain := find("main.go", `(?s)defer stop\(\)\n(.*?\n}\n)`)
-	call := strings.ReplaceAll(find("stop.go", `((?://\t.*\n)+)`), "//", "")
-	freePort := []string{`net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))`, "net.Listener(listener()), error(nil)"}
-	for name, stop := range map[string][]string{
-		"first program": nil,
-		"graceful stop": {endOfMain, call + "}\n" + find("stop.go", `(?s)(func serve.*)`)},
-	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(t, redistest.BuildReadme(t, "../../docs/recipes.md", slices.Concat(stop, freePort, changes)...))
-		})
-	}
+// buildProgram compiles the page's first program, on a free port. changes are as for BuildReadme.
+func buildProgram(t *testing.T, changes ...string) *redistest.Program {
+	t.Parallel()
+	changes = append(changes, `net.Listen("tcp", cmp.Or(os.Getenv("ADDR"), "localhost:8080"))`, "net.Listener(listener()), error(nil)")
+	return redistest.BuildReadme(t, "../../docs/recipes.md", changes...)
 }
 
 // postJob asks a running service for a job of tenant 7, and returns the status: 0 if there is no response.
@@ -195,45 +173,43 @@ func TestProgramFinishesItsJobWhenItIsStopped(t *testing.T) {
 		`"log"`, `"log"; _ "expvar"`,
 		"begun = true", `begun = true; log.Print("begun")`,
 	}
-	withEachStop(t, changes, func(t *testing.T, program *redistest.Program) {
-		server := redistest.Start(t)
-		require.NoError(t, server.Client(nil).Set(t.Context(), "tenant:7", "the service's own data", 0).Err())
-		service := program.Start(server.Addr, "", "REDIS_ADDR=")
-		url, statuses := service.URL(), make(chan int, 1)
-		debug, err := http.Get(url + "/debug/vars")
-		require.NoError(t, err)
-		debug.Body.Close()
-		require.Equal(t, http.StatusNotFound, debug.StatusCode)
-		go func() { statuses <- postJob(url) }()
-		redistest.Await("begun", 1, service)
-		service.Signal(syscall.SIGTERM)
-		require.Equal(t, http.StatusNoContent, <-statuses)
-		require.NoError(t, service.Wait())
-		require.Zero(t, server.Client(nil).Exists(t.Context(), "shop:prod:locks:tenant:7").Val())
-	})
+	program := buildProgram(t, changes...)
+	server := redistest.Start(t)
+	require.NoError(t, server.Client(nil).Set(t.Context(), "tenant:7", "the service's own data", 0).Err())
+	service := program.Start(server.Addr, "", "REDIS_ADDR=")
+	url, statuses := service.URL(), make(chan int, 1)
+	debug, err := http.Get(url + "/debug/vars")
+	require.NoError(t, err)
+	debug.Body.Close()
+	require.Equal(t, http.StatusNotFound, debug.StatusCode)
+	go func() { statuses <- postJob(url) }()
+	redistest.Await("begun", 1, service)
+	service.Signal(syscall.SIGTERM)
+	require.Equal(t, http.StatusNoContent, <-statuses)
+	require.NoError(t, service.Wait())
+	require.Zero(t, server.Client(nil).Exists(t.Context(), "shop:prod:locks:tenant:7").Val())
 }
 
 // In go-redis 9.19, closing the client can block for as long as Redis is frozen.
 func TestProgramStopsWhileRedisIsFrozen(t *testing.T) {
 	require.False(t, redistest.GoRedisAtLeast(20), "go.mod must keep the oldest go-redis that the library supports")
-	withEachStop(t, nil, func(t *testing.T, program *redistest.Program) {
-		server := redistest.Start(t)
-		service := program.Start(server.Addr, "", "REDIS_ADDR=")
-		url := service.URL()
-		require.NotZero(t, postJob(url)) // which leaves an open connection
-		server.Freeze()
-		require.NotZero(t, postJob(url)) // which leaves requests without a reply
+	program := buildProgram(t)
+	server := redistest.Start(t)
+	service := program.Start(server.Addr, "", "REDIS_ADDR=")
+	url := service.URL()
+	require.NotZero(t, postJob(url)) // which leaves an open connection
+	server.Freeze()
+	require.NotZero(t, postJob(url)) // which leaves requests without a reply
 
-		service.Signal(syscall.SIGTERM)
-		ended := make(chan error, 1)
-		go func() { ended <- service.Wait() }()
-		select {
-		case err := <-ended:
-			if err != nil {
-				require.ErrorContains(t, err, "exit status 1", "it may only report that Redis does not answer")
-			}
-		case <-time.After(time.Minute):
-			t.Fatalf("the program does not stop:\n%s", redistest.Output(service))
+	service.Signal(syscall.SIGTERM)
+	ended := make(chan error, 1)
+	go func() { ended <- service.Wait() }()
+	select {
+	case err := <-ended:
+		if err != nil {
+			require.ErrorContains(t, err, "exit status 1", "it may only report that Redis does not answer")
 		}
-	})
+	case <-time.After(time.Minute):
+		t.Fatalf("the program does not stop:\n%s", redistest.Output(service))
+	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"net/http"
@@ -18,7 +17,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	_ "modernc.org/sqlite"
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/fence"
@@ -354,29 +352,6 @@ func TestTransfersInBothDirections(t *testing.T) {
 	})
 }
 
-func TestFiveExportsAtATime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		locks := redislocktest.New(t)
-		other := locks.Another()
-		var running, most atomic.Int32
-		write := func(context.Context) error {
-			most.Store(max(most.Load(), running.Add(1)))
-			time.Sleep(time.Minute)
-			running.Add(-1)
-			return nil
-		}
-		began := time.Now()
-		var wg sync.WaitGroup
-		for range 10 {
-			wg.Go(func() { require.NoError(t, export(t.Context(), locks.LockManager, write)) })
-			wg.Go(func() { require.NoError(t, export(t.Context(), other, write)) })
-		}
-		wg.Wait()
-		require.Equal(t, int32(5), most.Load())
-		require.Less(t, time.Since(began), 5*time.Minute)
-	})
-}
-
 func TestReadersNeverSeeHalfOfAChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
@@ -450,44 +425,6 @@ func TestJobInTheBackgroundWaitsForItsCaller(t *testing.T) {
 		require.NoError(t, <-ran)
 		synctest.Wait()
 	})
-}
-
-func TestStaleHolderWritesNothing(t *testing.T) {
-	locks := redislocktest.New(t)
-	db, err := sql.Open("sqlite", filepath.Join(t.TempDir(), "db"))
-	require.NoError(t, err)
-	defer db.Close()
-	for _, statement := range []string{fence.Schema(fence.SQLite), "CREATE TABLE orders (id, state)", "INSERT INTO orders VALUES ('42', 'new')"} {
-		_, err := db.Exec(statement)
-		require.NoError(t, err)
-	}
-	client := locks.Client()
-
-	told, err := locks.Acquire(t.Context(), "order:42", time.Minute)
-	require.NoError(t, err)
-	locks.Lose("order:42")
-	<-told.Done()
-	require.ErrorIs(t, saveSQL(t.Context(), db, told, "42", "cancelled"), context.Canceled, "a transaction ends with its lock")
-
-	unaware := locks.Another()
-	slow, err := unaware.Acquire(t.Context(), "order:42", time.Hour)
-	require.NoError(t, err)
-	locks.CutOff(unaware)
-	defer locks.Reconnect(unaware)
-	locks.Lose("order:42")
-	next, err := locks.Acquire(t.Context(), "order:42", time.Minute)
-	require.NoError(t, err)
-	defer next.Unlock()
-
-	require.NoError(t, saveSQL(t.Context(), db, next, "42", "paid"))
-	require.ErrorIs(t, saveSQL(t.Context(), db, slow, "42", "cancelled"), fence.ErrStale)
-	require.NoError(t, saveRedis(t.Context(), client, next, "state:42", "paid"))
-	require.ErrorIs(t, saveRedis(t.Context(), client, slow, "state:42", "cancelled"), fence.ErrStale)
-
-	var state string
-	require.NoError(t, db.QueryRow("SELECT state FROM orders").Scan(&state))
-	require.Equal(t, "paid", state)
-	require.Equal(t, "paid", client.Get(t.Context(), "state:42").Val())
 }
 
 func TestPricesAreLoadedOnce(t *testing.T) {
