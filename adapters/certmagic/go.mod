@@ -1,17 +1,16 @@
 module github.com/redislock/redislock/adapters/certmagic
 
-go 1.26.0
+go 1.27.0
 
 // The adapter is developed and tested together with the library beside it. Go ignores this
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
-require github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
-
 require (
-	github.com/alicebob/miniredis/v2 v2.40.0
+	github.com/alicebob/miniredis/v2 v2.41.0
 	github.com/caddyserver/certmagic v0.25.6
-	github.com/redis/go-redis/v9 v9.19.0
+	github.com/redis/go-redis/v9 v9.24.1
+	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/zap v1.28.0
 )
@@ -26,12 +25,12 @@ require (
 	github.com/miekg/dns v1.1.73 // indirect
 	github.com/yuin/gopher-lua v1.1.1 // indirect
 	github.com/zeebo/blake3 v0.2.4 // indirect
-	go.uber.org/atomic v1.11.0 // indirect
+	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.uber.org/zap/exp v0.3.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 	golang.org/x/crypto v0.57.0 // indirect
 	golang.org/x/net v0.59.0 // indirect
-	golang.org/x/sys v0.48.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.42.0 // indirect
 )

@@ -1,15 +1,15 @@
 module github.com/redislock/redislock/adapters/fiber
 
-go 1.26.0
+go 1.27.0
 
 // The adapter is developed and tested together with the library beside it. Go ignores this
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
 require (
-	github.com/alicebob/miniredis/v2 v2.40.0
+	github.com/alicebob/miniredis/v2 v2.41.0
 	github.com/gofiber/fiber/v3 v3.7.0
-	github.com/redis/go-redis/v9 v9.19.0
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 	github.com/stretchr/testify v1.12.1
 )
@@ -28,10 +28,10 @@ require (
 	github.com/valyala/bytebufferpool v1.0.0 // indirect
 	github.com/valyala/fasthttp v1.78.0 // indirect
 	github.com/yuin/gopher-lua v1.1.1 // indirect
-	go.uber.org/atomic v1.11.0 // indirect
+	go.uber.org/atomic v1.12.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/crypto v0.58.0 // indirect
 	golang.org/x/net v0.62.0 // indirect
-	golang.org/x/sys v0.49.0 // indirect
+	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.43.0 // indirect
 )

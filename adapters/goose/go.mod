@@ -1,27 +1,24 @@
 module github.com/redislock/redislock/adapters/goose
 
-go 1.26.0
+go 1.27.0
 
 // The adapter is developed and tested together with the library beside it. Go ignores this
 // line in the modules that use the adapter.
 replace github.com/redislock/redislock => ../..
 
 require (
-	github.com/alicebob/miniredis/v2 v2.40.0 // indirect
-	github.com/redis/go-redis/v9 v9.19.0
+	github.com/go-sql-driver/mysql v1.11.0
+	github.com/lib/pq v1.12.3
+	github.com/pressly/goose/v3 v3.30.2
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 	github.com/stretchr/testify v1.12.1
 	modernc.org/sqlite v1.64.0
 )
 
 require (
-	github.com/go-sql-driver/mysql v1.10.1
-	github.com/lib/pq v1.10.9
-	github.com/pressly/goose/v3 v3.30.2
-)
-
-require (
 	filippo.io/edwards25519 v1.2.0 // indirect
+	github.com/alicebob/miniredis/v2 v2.41.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
 	github.com/dustin/go-humanize v1.1.0 // indirect
 	github.com/google/uuid v1.6.0 // indirect
@@ -30,7 +27,7 @@ require (
 	github.com/ncruces/go-strftime v1.1.0 // indirect
 	github.com/remyoudompheng/bigfft v0.0.0-20230129092748-24d4a6f8daec // indirect
 	github.com/yuin/gopher-lua v1.1.1 // indirect
-	go.uber.org/atomic v1.11.0 // indirect
+	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.6 // indirect
 	golang.org/x/sync v0.25.0 // indirect

@@ -1,23 +1,20 @@
 module github.com/redislock/redislock/cmd/redislock
 
-go 1.25.0
+go 1.27.0
 
 // No replace directive may be here, or go install refuses the module: go.work has them.
 
 require (
+	github.com/creack/pty v1.1.25
+	github.com/mattn/go-runewidth v0.0.34
+	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270105152246-8a8966d0696c
 	github.com/redislock/redislock/ui v0.0.0-20270105152248-62f5e2648788
-)
-
-require (
-	github.com/creack/pty v1.1.24
-	github.com/mattn/go-runewidth v0.0.33
-	github.com/redis/go-redis/v9 v9.22.0
 	github.com/spf13/cobra v1.10.2
-	github.com/spf13/pflag v1.0.9
+	github.com/spf13/pflag v1.1.0
 	github.com/stretchr/testify v1.12.1
 	github.com/yuin/gopher-lua v1.1.1
-	golang.org/x/sys v0.47.0
+	golang.org/x/sys v0.51.0
 )
 
 require (
@@ -27,6 +24,6 @@ require (
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/russross/blackfriday/v2 v2.1.0 // indirect
-	go.uber.org/atomic v1.11.0 // indirect
+	go.uber.org/atomic v1.12.0 // indirect
 	go.yaml.in/yaml/v3 v3.0.5 // indirect
 )

@@ -3,11 +3,9 @@ package simulation
 import (
 	"encoding/json"
 	"fmt"
-	"go/build"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 )
 
@@ -49,26 +47,17 @@ func draw() uint64 {
 
 // rand returns a random uint64`},
 	{"math/rand/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.draw"},
-	{"math/rand/rng.go", "rng.Uint64() & rngMask", "runtime_rand() & rngMask"}, // go-redis 9.19 keeps a source of its own
 	{"math/rand/v2/rand.go", "runtime_rand runtime.rand", "runtime_rand runtime.draw"},
 	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "uint32(draw() % uint64(norder+1))"},
 	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(draw())"},
 
 	// Every process hashes the keys of maps alike.
-	{hashSeedFile(), "bootstrapRand()", "(uint64(i+1) * 0x9e3779b97f4a7c15)"},
+	{"internal/runtime/maps/runtime_alg.go", "bootstrapRand()", "(uint64(i+1) * 0x9e3779b97f4a7c15)"},
 
 	// On one processor, a goroutine runs until it blocks, and the next is the one whose turn it is.
 	{"runtime/proc.go", "func retake(now int64) uint32 {\n", "func retake(now int64) uint32 {\nif gomaxprocs == 1 {\nreturn 0\n}\n"},
 	{"runtime/proc.go", "pp.schedtick%61 == 0 &&", "false &&"},
 	{"runtime/proc.go", "const randomizeScheduler = raceenabled", "const randomizeScheduler = false"},
-}
-
-// hashSeedFile returns the file that seeds the hashes of maps.
-func hashSeedFile() string {
-	if slices.Contains(build.Default.ReleaseTags, "go1.27") {
-		return "internal/runtime/maps/runtime_alg.go"
-	}
-	return "runtime/alg.go"
 }
 
 // buildExact builds the tests of this package with that runtime, in a folder. It always checks the library's

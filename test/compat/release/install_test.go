@@ -14,8 +14,8 @@ import (
 
 // The floors that the docs promise.
 const (
-	lowestGo      = "1.25.0"
-	lowestGoRedis = "v9.19.0"
+	lowestGo      = "1.27.0"
+	lowestGoRedis = "v9.24.1"
 )
 
 // onlyForTests are large dependencies of the modules' tests.

@@ -58,13 +58,13 @@ func miniature(t *testing.T) *repository {
 	files := map[string]string{
 		"LICENSE":      "free\n",
 		"CHANGELOG.md": "## v0.2.0\n\n## v0.1.0, the first\n",
-		"go.mod":       "module ROOT\n\ngo 1.25.0\n",
+		"go.mod":       "module ROOT\n\ngo 1.27.0\n",
 		"lock.go":      "package redislock\n\nconst Name = \"first\"\n",
-		"ui/go.mod":    "module ROOT/ui\n\ngo 1.25.0\n\nrequire ROOT v0.0.0\n\nreplace ROOT => ..\n",
+		"ui/go.mod":    "module ROOT/ui\n\ngo 1.27.0\n\nrequire ROOT v0.0.0\n\nreplace ROOT => ..\n",
 		"ui/ui.go":     "package ui\n\nimport \"ROOT\"\n\nconst Name = redislock.Name\n",
-		"test/go.mod":  "module ROOT/test\n\ngo 1.25.0\n\nrequire ROOT v0.0.0\n\nreplace ROOT => ..\n",
+		"test/go.mod":  "module ROOT/test\n\ngo 1.27.0\n\nrequire ROOT v0.0.0\n\nreplace ROOT => ..\n",
 
-		"cmd/redislock/go.mod":  "module ROOT/cmd/redislock\n\ngo 1.25.0\n\nrequire (\n\tROOT v0.0.0\n\tROOT/ui v0.0.0\n)\n",
+		"cmd/redislock/go.mod":  "module ROOT/cmd/redislock\n\ngo 1.27.0\n\nrequire (\n\tROOT v0.0.0\n\tROOT/ui v0.0.0\n)\n",
 		"cmd/redislock/go.sum":  "",
 		"cmd/redislock/main.go": "package main\n\nimport (\n\t\"fmt\"\n\n\t_ \"ROOT\"\n\t\"ROOT/ui\"\n)\n\nfunc main() { fmt.Print(ui.Name) }\n",
 	}

@@ -53,7 +53,7 @@ func program(t *testing.T, commit string) string {
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/process")))
 	write(t, filepath.Join(dir, "go.sum"), read(t, "../../go.sum")+read(t, filepath.Join(tree, "go.sum")))
-	write(t, filepath.Join(dir, "go.mod"), "module process\n\ngo 1.26.0\n")
+	write(t, filepath.Join(dir, "go.mod"), "module process\n\ngo 1.27.0\n")
 	edit := []string{"mod", "edit", "-require", rootPath + "@v0.0.0", "-replace", rootPath + "=" + tree}
 	if commit == format0 {
 		tags = "format0"
