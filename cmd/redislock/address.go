@@ -155,13 +155,6 @@ func database(u *url.URL) (int, bool) {
 
 func hostPort(u *url.URL) string { return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "6379")) }
 
-// withPort returns the URL for go-redis, which in version 9.19 misreads an IPv6 address without a port.
-func withPort(u *url.URL) string {
-	whole := *u
-	whole.Host = hostPort(u)
-	return whole.String()
-}
-
 // socket refuses a path that may be the rest of a password, since errors name the socket.
 func socket(u *url.URL) (*url.URL, error) {
 	if _, err := os.Stat(u.Path); err != nil && strings.ContainsAny(u.Path, "@?") {

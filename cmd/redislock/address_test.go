@@ -38,6 +38,15 @@ func target(s *server) string {
 	return strings.Join(all, " ")
 }
 
+func TestSkipVerifyAppliesToEveryTopology(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", "--cluster", "--sentinel=m"} {
+		s, err := resolved(t, nil, strings.Fields("-u rediss://db?skip_verify=true "+flags)...)
+		require.NoError(t, err, flags)
+		require.True(t, s.nodes[0].TLSConfig.InsecureSkipVerify, flags)
+	}
+}
+
 func TestAddressFormats(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ text, flags, auth, want string }{

@@ -13,11 +13,8 @@ var forShell = strings.NewReplacer(
 	"set DialTimeout to 1s and DialerRetries to 1 in redis.ClusterOptions",
 	"check the masters, and remove any dial_timeout or dialer_retries from the URL",
 
-	"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer",
+	"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions",
 	"remove read_timeout and max_retries from the URL",
-
-	"set DialTimeout in redis.FailoverOptions, or use go-redis 9.24 or newer",
-	"check the master and the sentinels",
 
 	"use NewFailoverClient in all programs, or NewUniversalClient without RouteByLatency and RouteRandomly",
 	"use --failover-cluster if the services connect with a cluster client, and leave it out otherwise",

@@ -88,7 +88,7 @@ func (s *security) load() error {
 // readPEM leaves the path out of its error: what was passed for it may be the private key itself.
 func readPEM(flag, path string) ([]byte, error) {
 	text, err := os.ReadFile(unwrap(path))
-	if failed, ok := as[*os.PathError](err); ok {
+	if failed, ok := errors.AsType[*os.PathError](err); ok {
 		return nil, fmt.Errorf("%s: cannot read the file: %w", flag, failed.Err)
 	}
 	return bytes.TrimPrefix(text, []byte("\ufeff")), err
@@ -119,7 +119,7 @@ func (s *security) dialer(u *url.URL, config *tls.Config, timeout time.Duration)
 // withoutWord keeps the URL's host out of a failed lookup if it is a single word without a port. That may be a
 // password, in the wrong variable or on the wrong side of the @.
 func withoutWord(u *url.URL, err error) error {
-	failed, ok := as[*net.DNSError](err)
+	failed, ok := errors.AsType[*net.DNSError](err)
 	if !ok || failed.Name != u.Host || strings.Contains(u.Host, ".") {
 		return err
 	}
@@ -133,7 +133,7 @@ func withoutWord(u *url.URL, err error) error {
 func dialTLS(ctx context.Context, plain *net.Dialer, config *tls.Config, network, addr string) (net.Conn, error) {
 	conn, err := (&tls.Dialer{NetDialer: plain, Config: config}).DialContext(ctx, network, addr)
 	host, _, _ := net.SplitHostPort(addr)
-	if _, wrongName := as[x509.HostnameError](err); !wrongName || host == config.ServerName {
+	if _, wrongName := errors.AsType[x509.HostnameError](err); !wrongName || host == config.ServerName {
 		return conn, err
 	}
 	own := config.Clone()

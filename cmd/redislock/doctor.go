@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -191,7 +192,7 @@ func (s *server) addressOf(ctx context.Context, node *redis.Client) string {
 }
 
 // eachMaster calls look for the server, or for each master of a cluster that serves a slot, with a scratch key that is
-// on that server. From 9.24 on, go-redis also lists masters without slots, such as a dead one that has been replaced.
+// on that server. go-redis also lists masters without slots, such as a dead one that has been replaced.
 func eachMaster(ctx context.Context, client redis.UniversalClient, look func(ctx context.Context, node *redis.Client, scratch string) error) error {
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)
 	defer cancel()
@@ -300,7 +301,7 @@ func isDenied(err error) bool { return isAnswer(err) && strings.Contains(err.Err
 
 // isAnswer reports whether err is a reply from Redis rather than a network error.
 func isAnswer(err error) bool {
-	_, ok := as[redis.Error](err)
+	_, ok := errors.AsType[redis.Error](err)
 	return ok
 }
 

@@ -8,7 +8,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"strings"
 	"sync"
@@ -223,11 +222,8 @@ func (t trial) messages(ctx context.Context) {
 		}
 		return lowest, err
 	}
-	options := *t.node.Options()
-	options.Protocol, options.PushNotificationProcessor, options.MaintNotificationsConfig = 2, nil, nil // as the library subscribes
-	listener := redis.NewClient(&options)
-	sub := subscribe(listener, ctx, channel)
-	defer discard[io.Closer](sub, listener)
+	sub := subscribe(t.node, ctx, channel)
+	defer discard(sub)
 	defer context.AfterFunc(ctx, func() { sub.Close() })()
 
 	if _, err := sub.ReceiveTimeout(ctx, messageWithin); err != nil {

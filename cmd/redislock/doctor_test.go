@@ -232,7 +232,6 @@ func TestDoctorDetectsQuorumNodesThatAddNoFaultTolerance(t *testing.T) {
 	says(t, all["handover"], good)
 }
 
-// The client's view is given, as go-redis before 9.24 learns of no master without slots.
 func TestDoctorExaminesOnlyMastersThatServeASlot(t *testing.T) {
 	t.Parallel()
 	last := int(protocol.SlotOf(strconv.Itoa(tagsForAllSlots - 1)))

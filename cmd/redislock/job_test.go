@@ -3,6 +3,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -128,7 +129,7 @@ func TestATrysOwnGrantIsNoConflict(t *testing.T) {
 	late := fmt.Errorf("%w: the lease had run out when the grant arrived", redislock.ErrNotAcquired)
 
 	withE0 := &claim{try: true, conflict: 0}
-	e, _ := as[*exit](failure(withE0.notAcquired(t.Context(), m, "key", replication{}, late)))
+	e, _ := errors.AsType[*exit](failure(withE0.notAcquired(t.Context(), m, "key", replication{}, late)))
 	require.Contains(t, []int{codeNotAcquired, codeUnreachable}, e.code, "the latter if Redis takes a second to answer")
 	require.False(t, e.usual, "--quiet does not hide it")
 }

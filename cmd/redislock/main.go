@@ -77,12 +77,6 @@ func (e *exit) Error() string {
 
 func (e *exit) Unwrap() error { return e.err }
 
-// as is errors.As with a result.
-func as[E error](err error) (e E, ok bool) {
-	ok = errors.As(err, &e)
-	return e, ok
-}
-
 // app holds the state that all commands share.
 type app struct {
 	server  server
@@ -168,7 +162,7 @@ func (a *app) execute(args []string) *exit {
 	root := a.rootCommand()
 	root.SetArgs(append([]string{}, args...)) // nil would mean those of the process
 	err := root.ExecuteContext(context.Background())
-	e, ok := as[*exit](err)
+	e, ok := errors.AsType[*exit](err)
 	switch {
 	case a.refused != nil:
 		e = a.refused
@@ -194,7 +188,7 @@ func failure(err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := as[*exit](err); ok {
+	if e, ok := errors.AsType[*exit](err); ok {
 		return e // such as a signal that has ended the wait
 	}
 	switch {
@@ -210,7 +204,7 @@ func failure(err error) error {
 
 // withRemedy adds what to do about a missing permission.
 func withRemedy(err error) error {
-	switch e, ok := as[*redislock.Error](err); {
+	switch e, ok := errors.AsType[*redislock.Error](err); {
 	case !ok || !isDenied(err):
 	case e.Op == "locks":
 		return fmt.Errorf("%w; to list locks, the user needs +scan +getrange", err)

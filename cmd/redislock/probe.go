@@ -65,7 +65,7 @@ func (s *server) mistakes(ctx context.Context, nodes []*redis.Options, needed in
 	}
 	for left, good := len(nodes), 0; left > 0 && good < needed; left-- {
 		err := <-results
-		if m, wrong := as[*mistake](err); wrong {
+		if m, wrong := errors.AsType[*mistake](err); wrong {
 			all = append(all, m)
 		} else if err == nil {
 			good++
@@ -193,9 +193,8 @@ func greet(ctx context.Context, node *redis.Options, wherePassword string) (clie
 
 const withoutTLS = "does not speak TLS: use redis:// without --tls, or the server's TLS port"
 
-// orSkipVerify is the last resort of a customer who cannot change the certificate. Before 9.24, go-redis refuses the
-// parameter in a cluster's URL.
-const orSkipVerify = ". If your provider's certificate is self-signed, add ?skip_verify=true to the URL (not with --cluster); " +
+// orSkipVerify is the last resort of a customer who cannot change the certificate.
+const orSkipVerify = ". If your provider's certificate is self-signed, add ?skip_verify=true to the URL; " +
 	"anybody on the network path can then pose as the server and read the password"
 
 func refusesLogin(err error) bool {
@@ -208,9 +207,9 @@ func diagnose(ctx context.Context, node *redis.Options, err error, wherePassword
 	if err == nil {
 		return ""
 	}
-	_, unknownAuthority := as[x509.UnknownAuthorityError](err)
-	_, unverified := as[*tls.CertificateVerificationError](err)
-	_, notTLS := as[tls.RecordHeaderError](err)
+	_, unknownAuthority := errors.AsType[x509.UnknownAuthorityError](err)
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
+	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	hungUp := hasHungUp(err)
 	switch text := err.Error(); {
 	case refusesLogin(err) && node.Password == "":
@@ -305,6 +304,6 @@ func speaksTLS(ctx context.Context, addr string) bool {
 		conn.Close()
 		return true
 	}
-	_, unverified := as[*tls.CertificateVerificationError](err)
+	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	return unverified
 }

@@ -50,7 +50,7 @@ func (r *replication) fit(readTimeout time.Duration) {
 // unconfirmed returns the failure of a call that ended with ErrNotAcquired although it saw no other holder, or else nil.
 // While a call waits for replicas it has the key, so a wait that ends just then may find itself as the holder.
 func (r *replication) unconfirmed(err error) error {
-	held, taken := as[*redislock.HeldError](err)
+	held, taken := errors.AsType[*redislock.HeldError](err)
 	if !r.on() || taken && !slices.ContainsFunc(held.Info.Holders, isThisProcess) {
 		return nil
 	}

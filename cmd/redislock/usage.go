@@ -55,7 +55,7 @@ var flagName = regexp.MustCompile(`^(-[A-Za-z]|--[a-z][a-z-]{1,20})$`)
 // flagError replaces an error of pflag.
 func flagError(cmd *cobra.Command, err error) error {
 	see := fmt.Sprintf("see %s --help", cmd.CommandPath())
-	if e, ok := as[*pflag.NotExistError](err); ok {
+	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
 		name, group := "--"+e.GetSpecifiedName(), e.GetSpecifiedShortnames()
 		if group != "" {
 			name = "-" + e.GetSpecifiedName()
@@ -71,10 +71,10 @@ func flagError(cmd *cobra.Command, err error) error {
 			return usage("unknown flag %s (%s)", name, see)
 		}
 	}
-	if e, ok := as[*pflag.ValueRequiredError](err); ok {
+	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
 		return usage("--%s needs a value (%s)", e.GetFlag().Name, see)
 	}
-	if e, ok := as[*pflag.InvalidValueError](err); ok {
+	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		switch flag := e.GetFlag(); {
 		case errors.Is(err, errTryWaits):
 			return usage("%w", errTryWaits)
