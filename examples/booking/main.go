@@ -57,7 +57,7 @@ func run(args []string, out io.Writer) (err error) {
 	defer stop()
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 
-	// The client ends with the process. In go-redis 9.19, closing it can block while Redis is frozen.
+	// The client ends with the process.
 	client, err := connect(os.Getenv("REDIS_URL"), out)
 	if err != nil {
 		return err
