@@ -82,7 +82,7 @@ func TestHolderAndWaitersAreShown(t *testing.T) {
 		require.Equal(t, 149, b.newest().Key.Waiting)
 		own := b.newest().Plots.OwnHandovers
 		require.Nil(t, own[0], "from before this process")
-		require.Contains(t, own, ptr(0.2), "one in five seconds")
+		require.Contains(t, own, new(0.2), "one in five seconds")
 	})
 }
 
@@ -418,5 +418,3 @@ func TestInvalidOptionsAreRejected(t *testing.T) {
 	require.Contains(t, answer.Header().Get("Content-Security-Policy"), "default-src 'none'")
 	require.Equal(t, http.StatusBadGateway, get(page, "/locks.json?key="+url.QueryEscape("a")).Code, "it has no manager")
 }
-
-func ptr[T any](v T) *T { return &v }
