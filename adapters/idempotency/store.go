@@ -95,7 +95,7 @@ func (c *Config) pastClosedConns(send func() error) error {
 	if !isClosedConn(err) {
 		return err
 	}
-	const pipelinePool = 10 // by default; recent versions of go-redis count these connections apart
+	const pipelinePool = 10 // by default; go-redis counts these connections apart
 	for left := c.Redis.PoolStats().IdleConns + pipelinePool + 1; left > 0 && isClosedConn(err); left-- {
 		err = send()
 	}
