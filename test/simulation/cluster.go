@@ -39,8 +39,11 @@ func (c *cluster) indexOf(slot int) int {
 	return slot * len(c.masters) / slotCount
 }
 
-// slots answers CLUSTER SLOTS.
+// slots answers CLUSTER SLOTS. It refuses CLUSTER SHARDS as Redis 6.2 does, and go-redis then asks for the slots.
 func (c *cluster) slots(args []string) any {
+	if strings.EqualFold(args[0], "SHARDS") {
+		return failure("ERR Unknown subcommand or wrong number of arguments for 'shards'. Try CLUSTER HELP.")
+	}
 	if !strings.EqualFold(args[0], "SLOTS") {
 		panic(errArguments)
 	}
