@@ -34,12 +34,12 @@ func (b *Base) Alert(level slog.Level, subject, text string, args ...any) {
 		args = append(slices.Clip(args), "omitted", omitted)
 	}
 	if due {
-		b.logger(b.AlertLogger()).Log(context.Background(), level, "redislock: "+text, args...)
+		b.logger(b.alertLogger()).Log(context.Background(), level, "redislock: "+text, args...)
 	}
 }
 
-// AlertLogger returns the user's logger, or else slog.Default. It is for code that outlives the manager.
-func (b *Base) AlertLogger() *slog.Logger { return cmp.Or(b.alerts.log, slog.Default()) }
+// alertLogger returns the user's logger, or else slog.Default.
+func (b *Base) alertLogger() *slog.Logger { return cmp.Or(b.alerts.log, slog.Default()) }
 
 // Incident logs an event of a lock that must not go unnoticed. The user's logger gets a record each time. Without such
 // a logger, Incident is the same as Alert. The caller does not hold the mutex.

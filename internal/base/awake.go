@@ -18,7 +18,7 @@ var awakeManagers struct {
 }
 
 // wakefulness is a manager's part of that count.
-type wakefulness struct{ counted, neverRests bool }
+type wakefulness struct{ counted bool }
 
 // MarkAwake counts the manager as awake, unless it is closed. It warns once if the process has many of them.
 func (b *Base) MarkAwake() {
@@ -32,12 +32,9 @@ func (b *Base) MarkAwake() {
 	}
 }
 
-// KeepAwake records that the manager keeps a connection while it rests.
-func (b *Base) KeepAwake() { b.awake.neverRests = true }
-
 // MarkAsleep undoes MarkAwake, for a manager that rests or is closed.
 func (b *Base) MarkAsleep() {
-	if b.awake.counted && (!b.awake.neverRests || b.Closed()) {
+	if b.awake.counted {
 		b.awake.counted = false
 		awakeManagers.count.Add(-1)
 	}

@@ -15,11 +15,9 @@ func TestManyManagersAreReportedOnce(t *testing.T) {
 		then     func(*Base)
 		warnings int
 	}{
-		"they stay awake":             {func(*Base) {}, 1},
-		"they rest":                   {(*Base).MarkAsleep, 0},
-		"they are closed":             {closes, 0},
-		"they keep a connection":      {func(b *Base) { b.KeepAwake(); b.MarkAsleep() }, 1},
-		"they keep it until they end": {func(b *Base) { b.KeepAwake(); closes(b) }, 0},
+		"they stay awake": {func(*Base) {}, 1},
+		"they rest":       {(*Base).MarkAsleep, 0},
+		"they are closed": {closes, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -8,10 +8,10 @@ import (
 )
 
 // Unwrap yields the client, and then each client that it wraps, from the outside in. A wrapper is a struct that embeds a
-// client, or go-redis's AutoPipeliner (9.22 and later), which has it in the private field "pipeliner".
+// client, or go-redis's AutoPipeliner, which has it in the private field "pipeliner".
 //
 // It prevents a wrapper from hiding a client that needs other treatment, such as a cluster's. If the field changes, an
-// AutoPipeliner is refused: see IsUnknownClient. No version makes it needless.
+// AutoPipeliner is refused: see IsUnknownClient.
 func Unwrap(client redis.UniversalClient) iter.Seq[redis.UniversalClient] {
 	return func(yield func(redis.UniversalClient) bool) {
 		const deepest = 16 // bounds the loop, as a wrapper may embed itself
@@ -60,7 +60,7 @@ func exposePointer(field reflect.Value) reflect.Value {
 
 // IsNil reports whether client, or a client that it wraps, is nil or holds a nil pointer.
 //
-// It prevents a panic at the first request. It relies on Unwrap alone, and no version makes it needless.
+// It prevents a panic at the first request. It relies on Unwrap alone.
 func IsNil(client redis.UniversalClient) bool {
 	for c := range Unwrap(client) {
 		if isNil(c) {
@@ -77,7 +77,7 @@ func isNil(client redis.UniversalClient) bool {
 // IsUnknownClient reports whether client has a type of go-redis other than Client, ClusterClient and Ring.
 //
 // It prevents two holders of one lock: a new kind of client may switch between databases. If go-redis declares such a type
-// in another package, it passes for a user's wrapper. No version makes it needless.
+// in another package, it passes for a user's wrapper.
 func IsUnknownClient(client redis.UniversalClient) bool {
 	switch client.(type) {
 	case nil, *redis.Client, *redis.ClusterClient, *redis.Ring:
@@ -97,11 +97,11 @@ func isGoRedisType(t reflect.Type) bool {
 }
 
 // SubscribesLikeRing reports whether client is a redis.Ring, however it is wrapped. It prepares a subscription without
-// channels. A Ring chooses the server by channel, so it panics or, from 9.24 on, returns a subscription that only holds an
-// error, in the private field "stickyErr". Other clients send nothing for such a subscription.
+// channels. A Ring chooses the server by channel, so it returns a subscription that only holds an error, in the private
+// field "stickyErr". Other clients send nothing for such a subscription. A panic of a wrapper counts as a Ring's refusal.
 //
 // It prevents two holders of one lock: a Ring moves keys when a server is down. If go-redis changes, a Ring that Unwrap
-// cannot find is accepted. No version makes it needless.
+// cannot find is accepted.
 func SubscribesLikeRing(client redis.UniversalClient) (yes bool) {
 	defer func() { yes = yes || recover() != nil }()
 	subscription := client.Subscribe(NoRedial)

@@ -2,7 +2,6 @@ package goredis
 
 import (
 	"context"
-	"reflect"
 	"slices"
 	"sync"
 	"testing"
@@ -57,11 +56,9 @@ func TestWrappersAreLookedThrough(t *testing.T) {
 }
 
 func TestAutoPipelinerIsLookedThrough(t *testing.T) {
-	if minor < 22 {
-		t.Skip("this go-redis has none")
-	}
 	client := newClient(t, miniredis.RunT(t))
-	auto := reflect.ValueOf(client).MethodByName("AutoPipeline").Call(nil)[0].Interface().(redis.UniversalClient)
+	auto, err := client.AutoPipeline()
+	require.NoError(t, err)
 	found := slices.Collect(Unwrap(auto))
 	require.Len(t, found, 2)
 	require.Same(t, client, found[1])
@@ -108,14 +105,14 @@ func TestHooksAreFoundInOrder(t *testing.T) {
 func TestCopyWithTimeoutRunsEachHookOnce(t *testing.T) {
 	client, hook := newClient(t, miniredis.RunT(t)), new(echoCounter)
 	client.AddHook(hook)
-	require.NoError(t, WithTimeout(client, 2*patience).Echo(t.Context(), "").Err())
+	require.NoError(t, client.WithTimeout(2*patience).Echo(t.Context(), "").Err())
 	require.Equal(t, 1, hook.n)
 	require.Len(t, HooksOf(client), 1)
 }
 
 func TestPipelinesFillThePipelinePool(t *testing.T) {
-	const pipelines = defaultPipelinePoolSize + 2
-	for _, size := range []int64{0, 3} {
+	const pipelines = redis.DefaultPipelinePoolSize + 2
+	for _, size := range []int{0, 3} {
 		m := miniredis.RunT(t)
 		arrived, release := make(chan bool, pipelines), make(chan bool)
 		require.NoError(t, m.Server().Register("HOLD", func(c *server.Peer, _ string, _ []string) {
@@ -123,10 +120,7 @@ func TestPipelinesFillThePipelinePool(t *testing.T) {
 			<-release
 			c.WriteOK()
 		}))
-		o := &redis.Options{Addr: m.Addr(), PoolSize: pipelines, ReadTimeout: patience}
-		if minor >= 23 {
-			reflect.ValueOf(o).Elem().FieldByName("PipelinePoolSize").SetInt(size)
-		}
+		o := &redis.Options{Addr: m.Addr(), PoolSize: pipelines, PipelinePoolSize: size, ReadTimeout: patience}
 		client := closing(t, redis.NewClient(o))
 		var running sync.WaitGroup
 		t.Cleanup(func() { close(release); running.Wait() })
@@ -140,10 +134,7 @@ func TestPipelinesFillThePipelinePool(t *testing.T) {
 		}
 
 		forPipelines := PipelinePoolSize(client, client.Options())
-		want := []int{pipelines - forPipelines}
-		if minor >= 23 {
-			want = append(want, forPipelines)
-		}
+		want := []int{pipelines - forPipelines, forPipelines}
 		var connections []int
 		for _, pool := range Pools(client) {
 			connections = append(connections, int(pool.TotalConns))

@@ -1,10 +1,8 @@
 // Package goredis has what the library knows of go-redis beyond its documented API: private fields, names of functions,
-// texts of errors, and the faults of single versions. No other package of the library reflects on go-redis or tests its
-// version.
+// and texts of errors. No other package of the library reflects on go-redis.
 //
-// Each function says which fault it prevents, what happens if go-redis changes, and from which version it is needless.
-// "No version" means none from 9.19 to 9.24.1. Most would fail silently, so each has a test against the real go-redis that
-// fails instead. To try a new version:
+// Each function says which fault it prevents, and what happens if go-redis changes. Most would fail silently, so each has a
+// test against the real go-redis that fails instead. To try a new version:
 //
 //	test/compat/clients/with.sh latest go test ./internal/goredis
 //

@@ -48,11 +48,7 @@ func TestErrorForAFailedMasterIsRecognized(t *testing.T) {
 	})
 	client := closing(t, redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{m.Addr()}, ReadTimeout: patience}))
 	err = sendInPipeline(t, client, redis.NewCmd(t.Context(), "set", "key", "value"))
-	if minor < 24 {
-		require.NoError(t, err, "this go-redis does not ask for the health of nodes")
-		return
-	}
-	require.Error(t, err)
+	require.ErrorIs(t, err, redis.ErrClusterTopologyUnhealthy)
 	require.True(t, IsUnhealthyTopology(err), err)
 	require.False(t, m.Exists("key"))
 }

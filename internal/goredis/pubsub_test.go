@@ -98,7 +98,8 @@ func (fixedCredentials) Subscribe(auth.CredentialsListener) (auth.Credentials, a
 	return auth.NewBasicCredentials("user", "password"), func() error { return nil }, nil
 }
 
-func TestClosedSubscriptionLeaksItsListenerOnlyWhereExpected(t *testing.T) {
+// Otherwise the client would grow each time that a manager rests.
+func TestClosedSubscriptionDropsItsListener(t *testing.T) {
 	m := miniredis.RunT(t)
 	m.RequireUserAuth("user", "password")
 	client := closing(t, redis.NewClient(&redis.Options{Addr: m.Addr(), StreamingCredentialsProvider: fixedCredentials{}}))
@@ -110,6 +111,5 @@ func TestClosedSubscriptionLeaksItsListenerOnlyWhereExpected(t *testing.T) {
 	subscribe(t, m, conn)
 	require.Equal(t, 1, listeners.Len())
 	require.NoError(t, conn.Close())
-	require.Equal(t, listeners.Len() > 0, LeaksSubscriptions(client.Options()))
-	require.False(t, LeaksSubscriptions(new(redis.Options)))
+	require.Zero(t, listeners.Len())
 }

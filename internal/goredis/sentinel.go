@@ -15,14 +15,14 @@ import (
 // IsSentinel reports whether these are the options of a failover client, which have a placeholder for an address.
 //
 // It prevents such a client from being taken for one of a fixed server. If the placeholder changes, nothing watches for
-// failovers, and a quorum accepts a node that may lose its votes. No version makes it needless.
+// failovers, and a quorum accepts a node that may lose its votes.
 func IsSentinel(o *redis.Options) bool { return o.Addr == "FailoverClient" }
 
 // IsSentinelCluster reports whether these options, which may be nil, are those of redis.NewFailoverClusterClient: the name
 // of their ClusterSlots function shows that go-redis itself has set it.
 //
 // It prevents one master from being taken for a cluster: tokens would then not increase across the two kinds of failover
-// client. If the function moves to another package, that is what happens. No version makes it needless.
+// client. If the function moves to another package, that is what happens.
 func IsSentinelCluster(o *redis.ClusterOptions) bool {
 	return o != nil && o.ClusterSlots != nil &&
 		strings.HasPrefix(runtime.FuncForPC(reflect.ValueOf(o.ClusterSlots).Pointer()).Name(), packagePath+".")
@@ -32,7 +32,7 @@ func IsSentinelCluster(o *redis.ClusterOptions) bool {
 // dialer does that before each dial. The network does not exist, so that the dial fails next.
 //
 // It prevents the Sentinel from being blamed for a master that hangs in its handshake. If the dialer no longer asks, a
-// silent Sentinel goes unnoticed. No version makes it needless.
+// silent Sentinel goes unnoticed.
 func LookUpMaster(ctx context.Context, o *redis.Options) error {
 	conn, err := o.Dialer(ctx, noNetwork, o.Addr)
 	if err == nil {
@@ -53,7 +53,7 @@ func LookUpMaster(ctx context.Context, o *redis.Options) error {
 // It prevents a missed failover. The client asks one Sentinel for the master, and tries the others only if the lookup fails
 // before the dial's context has ended. With the default options, the context always ends first if the Sentinel hangs. So if
 // the master's machine vanishes together with that Sentinel, the client never finds the new master. If go-redis changes,
-// that fault is back. No version makes it needless.
+// that fault is back.
 func DropSentinel(lookUp func(context.Context) error, within time.Duration) {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -77,17 +77,3 @@ func (d dropSentinelContext) Err() error {
 
 // Value hides the embedded context from derived contexts, which would otherwise report the embedded context's error.
 func (dropSentinelContext) Value(any) any { return nil }
-
-// CanDropSentinel reports whether DropSentinel may be called while another lookup reads from the Sentinel.
-//
-// It prevents a deadlock of the client: 9.19 has one in that case, also when it drops the Sentinel by itself, and whatever
-// its options are. If the fault returns, a silent Sentinel stops the client. It is needless from 9.22 on.
-func CanDropSentinel() bool { return minor >= 22 }
-
-// NeedsHandshakeHook reports whether a failover client with TLS needs a hook that ends its dials, and can be given one while
-// it is in use, which is a data race before 9.22. Before 9.24, its handshake ignores the context, and has no timeout unless
-// FailoverOptions.DialTimeout is set.
-//
-// It prevents a missed failover: while a master hangs, each handshake keeps a place in the client's pool for good, and soon
-// no place is left to reach the new master. If the fault returns, no hook guards against it. It is needless from 9.24 on.
-func NeedsHandshakeHook() bool { return minor >= 22 && minor < 24 }

@@ -3,7 +3,6 @@ package goredis
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -108,9 +107,6 @@ func TestOnlyTheCustomErrorDropsASentinel(t *testing.T) {
 }
 
 func TestSentinelIsDroppedWhileALookUpReadsFromIt(t *testing.T) {
-	if !CanDropSentinel() {
-		t.Skip("this go-redis would deadlock")
-	}
 	for name, newLookUp := range lookUps {
 		t.Run(name, func(t *testing.T) {
 			s := newSentinel(t, miniredis.RunT(t), miniredis.RunT(t).Addr())
@@ -130,7 +126,8 @@ func TestSentinelIsDroppedWhileALookUpReadsFromIt(t *testing.T) {
 	}
 }
 
-func TestHandshakeIgnoresItsContextOnlyWhereExpected(t *testing.T) {
+// Otherwise, handshakes with a master that hangs would fill the client's pool, and leave no place to reach the new master.
+func TestHandshakeEndsWithItsContext(t *testing.T) {
 	web := httptest.NewTLSServer(nil) // for its certificate
 	defer web.Close()
 	m, err := miniredis.RunTLS(&tls.Config{Certificates: web.TLS.Certificates})
@@ -155,11 +152,7 @@ func TestHandshakeIgnoresItsContextOnlyWhereExpected(t *testing.T) {
 	_, err = conn.Read(make([]byte, 1)) // the handshake has begun
 	require.NoError(t, err)
 	cancel()
-	ignores := NeedsHandshakeHook() || minor < 22
-	if ignores {
-		require.NoError(t, conn.Close())
-	}
-	require.Equal(t, !ignores, errors.Is(receive(t, failed), context.Canceled))
+	require.ErrorIs(t, receive(t, failed), context.Canceled)
 }
 
 // With TLS, a dial of a master that hangs would not return, and the Sentinel would be blamed.

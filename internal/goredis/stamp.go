@@ -16,7 +16,7 @@ import (
 //
 // It prevents a slow dial from being taken for a silent server, and tells a request that may have run from one that was
 // never sent. If go-redis encodes earlier, every request counts as written, which is safe but slow. If it encodes in another
-// way, none does, and a lock that Redis has granted may be left to expire. No version makes it needless.
+// way, none does, and a lock that Redis has granted may be left to expire.
 type Stamp struct {
 	arg     any
 	began   time.Time

@@ -8,7 +8,7 @@ import (
 
 // A manager without locks, waiters and requests rests: it ends its goroutines, timers and subscriptions. Nothing refers to
 // it then, so it needs no Close. Resting is no state that a call has to leave: each part starts what it needs, as it does
-// in a new manager. The one exception is a subscription that would leak if it were closed: see pubsub.Options.Keep.
+// in a new manager.
 //
 // Invariant: a manager rests only after it was unused for a whole IdleCheckInterval, and at most two after its last use.
 

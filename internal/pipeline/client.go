@@ -9,7 +9,6 @@ import (
 
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
-	"github.com/redislock/redislock/internal/goredis"
 )
 
 // OptionsOf returns a client's options, or nil if a wrapper hides them. For a cluster client it returns the cluster
@@ -48,7 +47,7 @@ func withTimeout(client redis.UniversalClient, timeout, wait time.Duration) *red
 	if wait > 0 {
 		limit = min(wait+timeout, read)
 	}
-	return goredis.WithTimeout(c, limit)
+	return c.WithTimeout(limit)
 }
 
 // orForever returns a client's timeout, or the longest duration if it has none.

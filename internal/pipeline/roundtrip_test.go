@@ -8,8 +8,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // measuredRTT returns the RoundTrip of a server that has given many replies.
@@ -102,28 +100,24 @@ func TestInFlightLimitIsHalfOfConnectionPool(t *testing.T) {
 	for name, test := range map[string]struct {
 		options      *redis.Options
 		forPipelines int // PipelinePoolSize
-		want, alone  int // the limit with a pipeline pool, and with a go-redis that has none
+		want         int
 	}{
-		"the defaults on two cores":  {&redis.Options{PoolSize: 20}, 0, maxInFlight, 10},
-		"a small main pool":          {&redis.Options{PoolSize: 2}, 0, 6, minInFlight},
-		"few active connections":     {&redis.Options{PoolSize: 100, MaxActiveConns: 6}, 0, 8, 3},
-		"a small pool for pipelines": {&redis.Options{PoolSize: 8}, 2, 5, 4},
-		"no pool for pipelines":      {&redis.Options{PoolSize: 10}, -1, 5, 5},
-		"a single connection":        {&redis.Options{PoolSize: 1}, -1, minInFlight, minInFlight},
+		"the defaults on two cores":  {&redis.Options{PoolSize: 20}, 0, maxInFlight},
+		"a small main pool":          {&redis.Options{PoolSize: 2}, 0, 6},
+		"few active connections":     {&redis.Options{PoolSize: 100, MaxActiveConns: 6}, 0, 8},
+		"a small pool for pipelines": {&redis.Options{PoolSize: 8}, 2, 5},
+		"no pool for pipelines":      {&redis.Options{PoolSize: 10}, -1, 5},
+		"a single connection":        {&redis.Options{PoolSize: 1}, -1, minInFlight},
 	} {
 		s := &Server[*echoRequest]{}
-		redistest.SetOption(test.options, "PipelinePoolSize", test.forPipelines)
+		test.options.PipelinePoolSize = test.forPipelines
 		client := redis.NewClient(test.options)
 		s.Init(new(Dispatcher), new(Budget), nil, client, client)
 		s.rtt = measuredRTT(time.Second, time.Second)
-		if redistest.GoRedisAtLeast(23) {
-			require.Equal(t, test.want, s.inFlightLimit(), name)
-		} else {
-			require.Equal(t, test.alone, s.inFlightLimit(), name)
-		}
+		require.Equal(t, test.want, s.inFlightLimit(), name)
 		require.NoError(t, client.Close())
 	}
-	require.Equal(t, 8, halfOfPools(&redis.Options{PoolSize: 6}, 10), "whichever go-redis runs this test")
+	require.Equal(t, 8, halfOfPools(&redis.Options{PoolSize: 6}, 10))
 }
 
 func TestQuorumNodesShareInFlightLimit(t *testing.T) {

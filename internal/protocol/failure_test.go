@@ -160,7 +160,7 @@ func FuzzErrorCodes(f *testing.F) {
 	})
 }
 
-// go-redis 9.24 returns the first error for a slot whose master is marked as failed. predixy returns the second for a
+// go-redis returns the first error for a slot whose master is marked as failed. predixy returns the second for a
 // server that has gone.
 func TestClientAndProxyErrorsAreTransient(t *testing.T) {
 	require.Equal(t, Recovering, Classify(errors.New("redis: cluster topology contains a node that is not online: slot 1 master is fail")))

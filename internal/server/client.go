@@ -56,12 +56,6 @@ func HasUser(client redis.UniversalClient) bool {
 	return o.Username != "" || hasProvider
 }
 
-// LeaksSubscriptions is goredis.LeaksSubscriptions for a client that may be wrapped, and may then run a user's code.
-func LeaksSubscriptions(client redis.UniversalClient) bool {
-	o, _ := unwrappedOptions(client)
-	return goredis.LeaksSubscriptions(o)
-}
-
 // AsCluster returns the cluster client that client is or embeds, or nil.
 func AsCluster(client redis.UniversalClient) Cluster {
 	for c := range goredis.Unwrap(client) {

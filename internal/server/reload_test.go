@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/base"
-	"github.com/redislock/redislock/internal/goredis"
 )
 
 // A slowCluster imitates a cluster client whose reloads take a minute.
@@ -20,7 +19,6 @@ type slowCluster struct {
 	options redis.ClusterOptions
 	reads   bool         // a reload does not end with its context
 	reloads atomic.Int32 // other than by ReloadState
-	aborted atomic.Bool  // a reload has ended with its context
 }
 
 func (c *slowCluster) Options() *redis.ClusterOptions { return &c.options }
@@ -33,26 +31,21 @@ func (c *slowCluster) ForEachMaster(ctx context.Context, _ func(context.Context,
 	}
 	select {
 	case <-ctx.Done():
-		c.aborted.Store(true)
 	case <-time.After(time.Minute):
 	}
 	return nil
 }
 
 func TestReloadsAreGivenUpOnlyWhileAMasterHangs(t *testing.T) {
-	undisturbed, unending := int32(0), int32(1+maxOverdueReloads)
-	if goredis.SharesReloads() {
-		undisturbed, unending = 1, 1
-	}
 	askSentinels := func(context.Context) ([]redis.ClusterSlot, error) { return nil, nil }
 	for name, c := range map[string]struct {
 		cluster *slowCluster
 		hangs   bool
 		want    int32
 	}{
-		"all nodes refuse": {new(slowCluster), false, undisturbed},
+		"all nodes refuse": {new(slowCluster), false, 1},
 		"all have gone":    {new(slowCluster), true, 1 + maxOverdueReloads},
-		"all are frozen":   {&slowCluster{reads: true}, true, unending},
+		"all are frozen":   {&slowCluster{reads: true}, true, 1},
 		"short dials":      {&slowCluster{options: redis.ClusterOptions{DialTimeout: time.Second, DialerRetries: 1}}, true, 0},
 		"Sentinel":         {&slowCluster{options: redis.ClusterOptions{ClusterSlots: askSentinels}}, true, 0},
 	} {
@@ -71,12 +64,11 @@ func TestReloadsAreGivenUpOnlyWhileAMasterHangs(t *testing.T) {
 				b.Mu.UnlockAndRun()
 				time.Sleep(500 * time.Millisecond)
 			}
-			aborted, closed := c.cluster.aborted.Load(), time.Now()
+			closed := time.Now()
 			b.CancelQuit()
 			b.Running.Wait()
 			require.LessOrEqual(t, time.Since(closed), reloadGrace, name)
 			require.Equal(t, c.want, c.cluster.reloads.Load(), name)
-			require.False(t, aborted && !goredis.SharesReloads(), "%s: a cancelled reload fails a request at each healthy node", name)
 		})
 	}
 }

@@ -32,27 +32,21 @@ type SentinelWatch struct {
 	recheck  bool // Ping was called during a check
 }
 
-// Init prepares the watch of a client, which may be wrapped, and warns if its options or version make it slow to switch
-// Sentinels. It is called without the mutex.
+// Init prepares the watch of a client, which may be wrapped, and warns if its options make it slow to switch Sentinels.
+// It is called without the mutex.
 func (w *SentinelWatch) Init(b *base.Base, client redis.UniversalClient) {
 	w.base = b
 	if follows, _ := UsesSentinel(client); !follows {
 		return
-	}
-	if goredis.NeedsHandshakeHook() {
-		addHandshakeHook(b, client)
 	}
 	o, cluster := unwrappedOptions(client)
 	w.lookUp = func(ctx context.Context) error { return goredis.LookUpMaster(ctx, o) }
 	if cluster != nil {
 		w.lookUp = func(ctx context.Context) error { _, err := cluster.ClusterSlots(ctx); return err }
 	}
-	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelPause || !goredis.CanDropSentinel() {
+	if o.ReadTimeout <= 0 || o.ReadTimeout > sentinelPause {
 		b.Alert(slog.LevelWarn, "", "this Sentinel client may miss a failover if the master's machine hangs together with its Sentinel: "+
-			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions, and use go-redis 9.22 or newer")
-	}
-	if !goredis.CanDropSentinel() {
-		w.lookUp = nil
+			"set ReadTimeout to 1s and MaxRetries to -1 in redis.FailoverOptions")
 	}
 }
 

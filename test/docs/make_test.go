@@ -81,18 +81,3 @@ func TestTestsThatScriptsSelectExist(t *testing.T) {
 		}
 	}
 }
-
-// make check runs the other heavy tests only with a recent go-redis.
-func TestHeavyTestsThatDependOnGoRedisRunWithTheLowest(t *testing.T) {
-	for _, f := range files(t, "*_test.go") {
-		if !strings.HasPrefix(f.name, "test/integration/") {
-			continue
-		}
-		for function := range strings.SplitSeq(f.text, "\nfunc ") {
-			if strings.Contains(function, "SkipIfShort(") && strings.Contains(function, "GoRedisAtLeast(") {
-				name, _, _ := strings.Cut(function, "(")
-				require.Contains(t, variable(t, "WORKAROUNDS"), name, "in test/Makefile")
-			}
-		}
-	}
-}

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/checklist"
 )
 
@@ -38,9 +37,6 @@ func TestPartitions(t *testing.T) {
 		t.Skip("needs -stage")
 	}
 	needRedis7(t)
-	if !redistest.GoRedisAtLeast(22) {
-		skipOrFail(t, "the manual asks for go-redis 9.22 or newer, which make partitions uses")
-	}
 	if *seed == 0 {
 		*seed = rand.Uint64N(1e9) + 1
 		t.Logf("to repeat the faults: make partitions SEED=%d", *seed)

@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9/maintnotifications"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // A process is one manager with a client of its own.
@@ -74,9 +73,9 @@ func (p *process) options(r *rand.Rand, addr string) *redis.Options {
 
 // setPipelinePool sizes the pool for pipelines like the other, in the versions of go-redis that have one.
 func setPipelinePool(options any) {
-	redistest.SetOption(options, "PipelinePoolSize", 100)
-	redistest.SetOption(options, "PipelineReadBufferSize", buffers)
-	redistest.SetOption(options, "PipelineWriteBufferSize", buffers)
+	options.PipelinePoolSize = 100
+	options.PipelineReadBufferSize = buffers
+	options.PipelineWriteBufferSize = buffers
 }
 
 // buffers is the size of a connection's buffers. Clearing larger ones would take much of a run.

@@ -35,7 +35,7 @@ func (c *Cluster) Client(change func(*redis.ClusterOptions)) *redis.ClusterClien
 		change(options)
 	}
 	client := redis.NewClusterClient(options)
-	c.t.Cleanup(clusterCloser(client))
+	c.t.Cleanup(Closer(client))
 	return client
 }
 

@@ -3,7 +3,7 @@
 #
 #	test/compat/clients/run.sh [-share i/n] [VERSION...]
 #
-# A version is such as v9.24.0; without any, these are the lowest that the library allows,
+# A version is such as v9.24.1; without any, these are the lowest that the library allows,
 # which is the one of go.mod, and the newest that there is. With -share 2/7 it is every
 # seventh kind, from the second on. Nothing of the repository is changed: each version
 # has a go.mod of its own, in a temporary folder. It says of each kind how many tests

@@ -16,7 +16,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -184,8 +183,8 @@ func (tokens) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.Unsubs
 	return auth.NewBasicCredentials("", ""), func() error { return nil }, nil
 }
 
-// Before 9.24, go-redis keeps the buffers of each subscription that has signed in with a token, even after it is closed.
-func TestManagerWithTokensKeepsItsSubscriptions(t *testing.T) {
+// A client that signs in with tokens keeps nothing of a closed subscription, so its manager rests like any other.
+func TestManagerWithTokensEndsItsSubscriptions(t *testing.T) {
 	harness.SkipIfShort(t)
 	check := func(t *testing.T, m, other *redislock.LockManager, client *redis.Client) {
 		var opened []uint32
@@ -194,7 +193,7 @@ func TestManagerWithTokensKeepsItsSubscriptions(t *testing.T) {
 			time.Sleep(2 * restsWithin)
 			opened = append(opened, client.PoolStats().PubSubStats.Created)
 		}
-		require.Equal(t, redistest.GoRedisAtLeast(24), opened[3] > opened[0], "subscriptions after each round: %v", opened)
+		require.Greater(t, opened[3], opened[0], "subscriptions after each round: %v", opened)
 
 		l := harness.Acquire(t, m, "key", time.Hour)
 		time.Sleep(time.Second)

@@ -208,13 +208,9 @@ func TestLeaderReturnsInTimeWhileRedisHangs(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.OnKindsOfClients(t, func(t *testing.T, b *harness.Bubble) {
 		b.Frozen.Store(true)
-		timeout := context.DeadlineExceeded
-		if b.Client.Options().ReadTimeout == 3*time.Second { // the default before go-redis 9.22, which passes first
-			timeout = os.ErrDeadlineExceeded
-		}
 		harness.RequireTakesAtMost(t, 5*time.Second, func() {
 			_, err := b.Manager.Leader(ctx, "key")
-			require.ErrorIs(t, err, timeout)
+			require.ErrorIs(t, err, context.DeadlineExceeded)
 		})
 		short, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()

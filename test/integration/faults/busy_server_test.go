@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -194,9 +193,6 @@ func TestHookedClientPassesMoreSilentConnectionsThanItsBudget(t *testing.T) {
 }
 
 func TestStallLeavesTheApplicationItsConnections(t *testing.T) {
-	if !redistest.GoRedisAtLeast(23) {
-		t.Skip("pipelines have no pool of their own")
-	}
 	pool := &harness.Bubble{Options: func(o *redis.Options) { o.PoolSize = 80 }}
 	harness.InBubbleOf(t, pool, func(t *testing.T, b *harness.Bubble) {
 		require.NoError(t, doWithin(b.Manager, "first", time.Second))

@@ -17,7 +17,6 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/goredis"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -184,13 +183,10 @@ func TestFirstCallPassesAPoolOfSilentConnections(t *testing.T) {
 	})
 }
 
-// A wrapped client's scouts keep their connections.
+// A wrapped client's scouts keep their connections. Without a pool for pipelines, they meet all those of the main pool.
 func TestWrappedClientPassesSilentConnections(t *testing.T) {
-	wrapped := &harness.Bubble{Wrapped: true, Options: func(o *redis.Options) { o.PoolSize = 20 }}
+	wrapped := &harness.Bubble{Wrapped: true, Options: func(o *redis.Options) { o.PoolSize, o.PipelinePoolSize = 20, -1 }}
 	harness.InBubbleOf(t, wrapped, func(t *testing.T, b *harness.Bubble) {
-		if redistest.GoRedisAtLeast(23) {
-			t.Skip("scouts move on to the main pool")
-		}
 		_, err := b.Manager.Inspect(ctx, "key")
 		require.NoError(t, err)
 		b.FillMainPool(t, 12)

@@ -195,9 +195,6 @@ func TestRenewalSurvivesManyStalledConnections(t *testing.T) {
 		4:  3 * time.Second,
 		12: 10 * time.Second, // as many as the manager itself uses over a long way
 	} {
-		if !redistest.GoRedisAtLeast(23) {
-			connections = min(connections, 10) // later versions keep no more than that for pipelines
-		}
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			l := harness.Acquire(t, b.Manager, "key", ttl, redislock.WithAutoRenew(time.Hour))
 			time.Sleep(1500 * time.Millisecond) // what else is asked about a new lock would use up silent connections

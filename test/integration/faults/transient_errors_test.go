@@ -216,7 +216,7 @@ func TestWaitersDetectAClosedClient(t *testing.T) {
 	})
 }
 
-// From 9.24 on, go-redis also says that it is closed if a failover closes a connection during its handshake.
+// go-redis also says that it is closed if a failover closes a connection during its handshake.
 func TestClosedConnectionIsNoClosedClient(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var closed atomic.Bool // the next request finds its connection closed
@@ -275,7 +275,7 @@ func TestClosedClusterClientFailsAllCalls(t *testing.T) {
 	require.NoError(t, holder.Extend(ctx, 2*time.Hour), "to the server that has the key now")
 	require.Negative(t, closed.Load())
 
-	redistest.Close(client)
+	_ = client.Close()
 	require.ErrorIs(t, harness.Soon(t, waiter).Err, redis.ErrClosed)
 	require.ErrorIs(t, holder.Unlock(), redis.ErrClosed)
 }
@@ -289,7 +289,7 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 	m := harness.NewQuorum(t, clients)
 	holder := harness.Acquire(t, m, "key", time.Hour)
 	harness.Eventually(t, "all nodes have it", func() bool { return ns.Holders("key", holder.Value()) == 3 })
-	redistest.Close(clients[0])
+	_ = clients[0].Close()
 	require.NoError(t, clients[2].Set(ctx, "split", "foreign", time.Hour).Err())
 	_, err := m.TryLock(ctx, "split", time.Hour) // the others disagree, so the manager has to notice the closed one
 	require.Error(t, err)
@@ -297,7 +297,7 @@ func TestQuorumOfClientsThatAreClosed(t *testing.T) {
 	require.NoError(t, holder.Unlock())
 	require.NoError(t, harness.Soon(t, waiter).Err)
 	next := m.Lock(ctx, "key", time.Hour)
-	redistest.Close(clients[1])
+	_ = clients[1].Close()
 	require.ErrorIs(t, harness.Soon(t, next).Err, redis.ErrClosed)
 	require.ErrorIs(t, harness.Soon(t, m.Lock(ctx, "other", time.Hour)).Err, redis.ErrClosed)
 	require.NoError(t, waiter.Unlock(), "the first never had it, and the third has released it")

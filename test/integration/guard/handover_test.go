@@ -199,7 +199,7 @@ func requireOldMastersGrantHeldBack[C redis.UniversalClient](t *testing.T, newCl
 	s := patientSentinel(t)
 	connect := func(sentinel string) C {
 		client := newClient(&redis.FailoverOptions{MasterName: s.Name, SentinelAddrs: []string{sentinel}})
-		t.Cleanup(func() { redistest.Close(client) })
+		t.Cleanup(func() { _ = client.Close() })
 		return client
 	}
 	news := redistest.StartProxy(t, s.Addrs()[0])

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -24,7 +23,6 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 // A Bubble is a Redis, a client and a manager in fake time. Sleeping costs
@@ -62,8 +60,6 @@ type Bubble struct {
 	Wrapped bool                 // the manager gets the client in a type of its own
 	Own     []redislock.Option   // of the manager
 
-	late *lateHooks // nil unless the client needs them
-
 	Others []*Bubble // by another, to be ended with this one
 }
 
@@ -77,7 +73,6 @@ func InBubbleOf(t *testing.T, b *Bubble, test func(t *testing.T, b *Bubble)) {
 	synctest.Test(t, func(t *testing.T) {
 		b.Server = miniredis.NewMiniRedis()
 		b.Server.ClockTTL(true)
-		defer b.closeLeaked()
 		defer time.Sleep(10 * time.Minute) // for goroutines of the client that end by and by
 		defer func() {
 			synctest.Wait() // a dial that is under way would race with miniredis's end
@@ -99,10 +94,6 @@ func (b *Bubble) ClientOptions(node int) *redis.Options {
 		// Else the client holds a mutex while it greets a server, and fake time stands still for others who greet one.
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
-	if !redistest.GoRedisAtLeast(23) {
-		// As many as later versions have in their two pools. To wait for one, the client uses timers of other bubbles.
-		options.PoolSize = 10*runtime.GOMAXPROCS(0) + 10
-	}
 	if b.Options != nil {
 		b.Options(options)
 	}
@@ -113,11 +104,13 @@ func (b *Bubble) ClientOptions(node int) *redis.Options {
 func (b *Bubble) Begin(t *testing.T) {
 	b.Client = redis.NewClient(b.ClientOptions(0))
 	b.Client.AddHook(Tracing(t))
-	b.allowLateHooks()
 	var err error
 	b.Manager, err = redislock.NewLockManager(b.AsWrapped(b.Client), append([]redislock.Option{redislock.WithOwner("me")}, b.Own...)...)
 	require.NoError(t, err)
 }
+
+// AddHook adds a hook to the client, which may be in use.
+func (b *Bubble) AddHook(hook redis.Hook) { b.Client.AddHook(hook) }
 
 // AsWrapped returns the client as the manager gets it.
 func (b *Bubble) AsWrapped(client *redis.Client) redis.UniversalClient {

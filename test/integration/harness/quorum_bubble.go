@@ -91,11 +91,6 @@ func (q *QuorumBubble) end() {
 	for _, server := range q.Servers {
 		server.Close()
 	}
-	for _, p := range q.processes {
-		for _, w := range p.Ways {
-			w.closeLeaked()
-		}
-	}
 }
 
 // Values returns what each node has under the key.

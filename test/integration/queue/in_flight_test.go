@@ -10,7 +10,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -18,12 +17,7 @@ import (
 // for those of others.
 func TestCallersDoNotWaitForEachOthersRoundTrips(t *testing.T) {
 	harness.SkipIfShort(t)
-	asOnTwoCores := func(o *redis.Options) {
-		o.PoolSize = 20
-		if !redistest.GoRedisAtLeast(23) {
-			o.PoolSize += 10 // it has no pool for pipelines
-		}
-	}
+	asOnTwoCores := func(o *redis.Options) { o.PoolSize = 20 }
 	harness.InBubbleOf(t, &harness.Bubble{Options: asOnTwoCores}, func(t *testing.T, b *harness.Bubble) {
 		const (
 			way     = 2 * time.Millisecond

@@ -40,7 +40,7 @@ func TestHookThatClearsMissesMakesNoSecondHolder(t *testing.T) {
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
 }
 
-// The hook imitates a circuit breaker on a cluster's node, whose error go-redis drops before 9.22.
+// The hook imitates a circuit breaker that drops a request and returns no error.
 func TestRequestThatAHookDropsIsSentAgain(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		var open atomic.Bool

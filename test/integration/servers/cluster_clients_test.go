@@ -3,7 +3,6 @@ package servers
 import (
 	"context"
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -78,7 +77,7 @@ func TestClusterHolderIsFoundAlthoughReadsAreStale(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// withDeadMaster imitates go-redis 9.24, which lists failed masters that have no slots.
+// withDeadMaster lists a failed master that has no slots, as go-redis does.
 type withDeadMaster struct {
 	*redis.ClusterClient
 	dead *redis.Client
@@ -157,15 +156,10 @@ func TestClusterWithoutShardedChannelsKeepsAPollingManagerIdle(t *testing.T) {
 	}
 }
 
-// autoPipelinerOf returns the result of a client's AutoPipeline, which go-redis has from 9.22 on, or nil.
+// autoPipelinerOf returns the result of a client's AutoPipeline.
 func autoPipelinerOf(t *testing.T, client redis.UniversalClient) redis.UniversalClient {
-	method := reflect.ValueOf(client).MethodByName("AutoPipeline")
-	if !method.IsValid() {
-		return nil
-	}
-	results := method.Call(nil)
-	require.Nil(t, results[1].Interface())
-	pipeliner := results[0].Interface().(redis.UniversalClient)
+	pipeliner, err := client.AutoPipeline()
+	require.NoError(t, err)
 	t.Cleanup(func() { _ = pipeliner.Close() })
 	return pipeliner
 }
@@ -176,9 +170,6 @@ func TestClusterClientIsFoundInUnexportedFields(t *testing.T) {
 	harness.Parallel(t)
 	c := redistest.StartCluster(t, 1, 0)
 	for i, client := range []redis.UniversalClient{struct{ privateClient }{c.Client(nil)}, autoPipelinerOf(t, c.Client(nil))} {
-		if client == nil {
-			continue
-		}
 		key := fmt.Sprint("key", i)
 		holder := harness.Acquire(t, harness.NewManager(t, c.Client(nil)), key, time.Hour)
 		next := harness.NewManager(t, client).Lock(ctx, key, time.Hour)

@@ -120,7 +120,7 @@ func TestWrapperAroundANilClientIsRejected(t *testing.T) {
 	}
 }
 
-// severalDatabases has the method by which go-redis's MultiDBClient, from 9.24 on, is known.
+// severalDatabases has the method by which go-redis's MultiDBClient is known.
 type severalDatabases struct{ redis.UniversalClient }
 
 func (severalDatabases) ActiveDatabaseID() int { return 0 }

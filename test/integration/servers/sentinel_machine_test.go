@@ -31,20 +31,13 @@ func TestSentinelClientWithLongTimeoutsLogsAWarning(t *testing.T) {
 			return log.String()
 		}
 		require.Contains(t, logOf(redis.FailoverOptions{}), slowClientWarning, name)
-		if advised := logOf(redis.FailoverOptions{ReadTimeout: time.Second, MaxRetries: -1}); redistest.GoRedisAtLeast(22) {
-			require.NotContains(t, advised, slowClientWarning, name)
-		} else {
-			require.Contains(t, advised, slowClientWarning, "%s: no option keeps this go-redis from deadlocking", name)
-		}
+		require.NotContains(t, logOf(redis.FailoverOptions{ReadTimeout: time.Second, MaxRetries: -1}), slowClientWarning, name)
 	}
 }
 
 // The master's machine vanishes with the Sentinel that the client uses. Dropped packets are imitated: both processes are
 // frozen, and a dial of either waits for its context.
 func TestSentinelAndMasterFailTogether(t *testing.T) {
-	if !redistest.GoRedisAtLeast(22) {
-		t.Skip("this go-redis cannot be made to leave a Sentinel")
-	}
 	harness.Parallel(t)
 	s := redistest.StartSentinels(t, 1, 3)
 	used := s.Sentinels.Sentinels[0]

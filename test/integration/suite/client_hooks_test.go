@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"reflect"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,19 +15,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// autoPipeliner is what go-redis has since version 9.22 in place of a client: whatever is
-// called goes out in pipelines. Where it is not there, its client is taken.
+// autoPipeliner returns go-redis's stand-in for a client that sends every call in a pipeline.
 func autoPipeliner(g *ground) redis.UniversalClient {
 	client := newClient(g, nil)
-	method := reflect.ValueOf(client).MethodByName("AutoPipeline")
-	if !method.IsValid() {
-		return client
-	}
-	results := method.Call(nil)
-	if err, ok := results[1].Interface().(error); ok {
+	pipeliner, err := client.AutoPipeline()
+	if err != nil {
 		panic(err)
 	}
-	return closingBoth{results[0].Interface().(redis.UniversalClient), client}
+	return closingBoth{pipeliner, client}
 }
 
 // closingBoth closes the client as well, which its AutoPipeliner leaves open.

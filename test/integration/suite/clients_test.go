@@ -62,7 +62,7 @@ var kinds = []kind{
 	{"resp2", onServer(0, func(o *redis.Options) { o.Protocol = 2 })},
 	{"resp2-one-connection", onServer(0, func(o *redis.Options) {
 		o.Protocol, o.PoolSize, o.MaxActiveConns = 2, 1, 1
-		redistest.SetOption(o, "PipelinePoolSize", -1)
+		o.PipelinePoolSize = -1
 	})},
 	{"pool-of-one", onServer(0, func(o *redis.Options) { o.PoolSize = 1 })},
 	{"no-time-outs", onServer(0, func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = -1, -1 })},
@@ -75,8 +75,8 @@ var kinds = []kind{
 	})},
 	{"small-buffers", onServer(0, func(o *redis.Options) {
 		o.ReadBufferSize, o.WriteBufferSize = 16, 16
-		redistest.SetOption(o, "PipelineReadBufferSize", 16)
-		redistest.SetOption(o, "PipelineWriteBufferSize", 16)
+		o.PipelineReadBufferSize = 16
+		o.PipelineWriteBufferSize = 16
 	})},
 	{"named", onServer(0, func(o *redis.Options) {
 		o.ClientName, o.IdentitySuffix = "an-app", "with-locks"
@@ -121,7 +121,7 @@ var kinds = []kind{
 	// Sentinel.
 	{"failover-resp2-one-connection", onSentinels(func(o *redis.FailoverOptions) {
 		o.Protocol, o.PoolSize, o.MaxActiveConns = 2, 1, 1
-		redistest.SetOption(o, "PipelinePoolSize", -1)
+		o.PipelinePoolSize = -1
 	})},
 	{"failover-database", onSentinels(func(o *redis.FailoverOptions) { o.DB, o.ReadTimeout, o.MaxRetries = 3, 30*time.Second, -1 })},
 	{"failover-cluster", onSentinelsByCluster(func(*redis.FailoverOptions) {})},
@@ -136,7 +136,7 @@ var kinds = []kind{
 	// Cluster.
 	{"cluster-resp2-one-connection", onCluster(func(o *redis.ClusterOptions) {
 		o.Protocol, o.PoolSize, o.MaxActiveConns = 2, 1, 1
-		redistest.SetOption(o, "PipelinePoolSize", -1)
+		o.PipelinePoolSize = -1
 	})},
 	{"cluster-read-only", onCluster(func(o *redis.ClusterOptions) { o.ReadOnly = true })},
 	{"cluster-random", onCluster(func(o *redis.ClusterOptions) { o.RouteRandomly = true })},
@@ -267,7 +267,7 @@ func clusterClient(g *ground, change func(*redis.ClusterOptions)) *redis.Cluster
 	return made(redis.NewClusterClient(o))
 }
 
-// With RouteByLatency, go-redis 9.23 measures how far a server is by a client that is still
+// With RouteByLatency, go-redis may measure how far a server is by a client that is still
 // being made, which the race detector minds. So a client is done with before it dials.
 var making sync.Mutex
 

@@ -135,7 +135,7 @@ func startQuorum(hurt func(*redistest.Server)) func(*testing.T, *topology) {
 }
 
 // confirmed has every acquisition confirmed by a replica.
-var confirmed = []redislock.Option{redislock.WithReplicas(1, 2500*time.Millisecond)} // go-redis 9.19 reads for 3 s
+var confirmed = []redislock.Option{redislock.WithReplicas(1, 2500*time.Millisecond)} // within the default ReadTimeout
 
 func startSingle(t *testing.T, on *topology) {
 	server := redistest.Start(t)
@@ -166,7 +166,7 @@ func (on *site) leave(t *testing.T) {
 	go func() {
 		defer close(closed)
 		for _, client := range on.clients {
-			redistest.Close(client)
+			_ = client.Close()
 		}
 	}()
 	select {
@@ -213,7 +213,7 @@ func (on *site) mortal(t *testing.T) (m *redislock.LockManager, kill func()) {
 	return m, func() {
 		t.Helper()
 		for _, client := range clients {
-			redistest.Close(client)
+			_ = client.Close()
 		}
 		harness.Eventually(t, "Redis has seen its end", func() bool {
 			for _, client := range clients {

@@ -57,7 +57,7 @@ func TestWarningOfLongDials(t *testing.T) {
 					s, err := startServers(c.topology)
 					require.NoError(t, err)
 					w := &world{t: t, ctx: t.Context(), topology: c.topology, servers: s, shortDials: c.shortDials}
-					const poolSize = 200 // to wait for a connection, go-redis 9.19 uses timers of other bubbles
+					const poolSize = 200 // so that no request waits for a connection
 					w.own = w.start("own", poolSize, func(redis.UniversalClient) {})
 					w.other = w.own
 					defer w.end()

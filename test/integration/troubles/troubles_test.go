@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
@@ -67,10 +66,7 @@ var troubles = []trouble{
 	}},
 	{name: "scripts-flushed", begin: flushScripts},
 	{name: "pool-busy", poolSize: idleConns, holdsUpReads: true, begin: occupyPool(2*idleConns, 0.2)},
-	{
-		name: "pool-exhausted", poolSize: idleConns, holdsUpReads: true, begin: occupyPool(idleConns, 0),
-		on: func(topology) bool { return redistest.GoRedisAtLeast(23) }, // before, there is no other pool, and Do fails
-	},
+	{name: "pool-exhausted", poolSize: idleConns, holdsUpReads: true, begin: occupyPool(idleConns, 0)},
 	{
 		name: "one-hung", on: func(kind topology) bool { return kind != single },
 		deafFor: leaderGrace - toldWithin,

@@ -45,7 +45,7 @@ const (
 	usualRoundTrip   = time.Millisecond
 	usualPoolSize    = 20
 	clusterPoolSize  = 10   // go-redis's default for a cluster's node on two cores
-	pipelinePoolSize = 10   // from go-redis 9.23 on
+	pipelinePoolSize = 10   // go-redis's default
 	bufferSize       = 4096 // the default would be much of what a cell costs
 	idleConns        = 4    // in each pool when the trouble begins
 )
@@ -139,7 +139,7 @@ func (w *world) warmUp() {
 		}
 		all.Wait()
 		for range forPipelines {
-			all.Go(func() { // from go-redis 9.23 on, pipelines have a pool of their own
+			all.Go(func() { // pipelines have a pool of their own
 				_, err := client.Pipelined(w.ctx, func(pipe redis.Pipeliner) error { return pipe.Ping(w.ctx).Err() })
 				assert.NoError(w.t, err)
 			})
@@ -182,7 +182,7 @@ func (w *world) end() {
 	w.background.Wait()
 	time.Sleep(2 * ttl) // for what is sent again until its lease ends
 	for _, p := range both {
-		p.network.each(func(c *conn) { // go-redis before 9.23 leaves a connection open if its handshake has failed
+		p.network.each(func(c *conn) { // no connection may outlast the bubble
 			_ = c.Close()
 			c.cut()
 		})

@@ -1,6 +1,4 @@
-// These tests need go-redis 9.24, which the module does not require. They are in testdata so that only make newest
-// builds them.
-package multidb
+package clients
 
 import (
 	"testing"

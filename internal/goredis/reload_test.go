@@ -10,14 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestVersionsAreComparedAsNumbers(t *testing.T) {
-	for version, want := range map[string]int{"9.7.3": 7, "9.24.0-beta.1": 24, "9.100.0": 100} {
-		require.Equal(t, want, minorOf(version), version)
-	}
-	require.GreaterOrEqual(t, minor, 19)
-}
-
-func TestSharesReloads(t *testing.T) {
+// The Reloader of package server relies on this: it cancels an overdue reload, which would hold up the next.
+func TestCallersShareOneReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var reloads atomic.Int32
 		client := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
@@ -30,7 +24,6 @@ func TestSharesReloads(t *testing.T) {
 			go func() { _ = client.ForEachMaster(t.Context(), nil) }()
 		}
 		synctest.Wait()
-		require.Positive(t, reloads.Load())
-		require.Equal(t, SharesReloads(), reloads.Load() == 1)
+		require.EqualValues(t, 1, reloads.Load())
 	})
 }
