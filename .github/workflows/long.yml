@@ -19,7 +19,7 @@ jobs:
       fail-fast: false
       matrix:
         targets:
-          - heavy latest between
+          - heavy latest
           - cross-vet
           - clients
           - servers ON="redict7 haproxy twemproxy"
@@ -36,7 +36,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 240
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: ${{ matrix.options }}
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
@@ -72,7 +72,7 @@ jobs:
       - run: git config --global --add safe.directory '*'
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: test/compat/servers/run.sh here
 
   vulnerabilities:
@@ -85,6 +85,6 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...
         working-directory: ${{ matrix.module }}

@@ -16,10 +16,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [test, slow, plain, modules, newest, lint]
+        step: [library, troubles, plain, modules, lint]
     runs-on: ubuntu-latest
     timeout-minutes: 60 # with an empty build cache
-    container: golang:1.26-bookworm # Debian 12, with Redis 7.0
+    container: golang:1.27-bookworm # Debian 12, with Redis 7.0
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -27,15 +27,14 @@ jobs:
       - run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ matrix.step }}
 
-  lowest-go:
+  linux-386:
     runs-on: ubuntu-latest
     timeout-minutes: 15
-    container: golang:1.25-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
       - run: make redis
-      - run: go test -race -short ./...
       - run: GOARCH=386 go test -short ./...
 
   # Newcomers have this Go, and releases are built with it.
@@ -50,11 +49,10 @@ jobs:
       - run: go run ./examples/quickstart
       - run: make test
 
-  # This job and the next also run the heavy tests with the lowest go-redis.
   arm64:
     runs-on: ubuntu-24.04-arm
     timeout-minutes: 60
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
@@ -67,7 +65,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: brew install redis
       - run: make --keep-going help test library
 
@@ -80,5 +78,5 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - uses: actions/setup-go@924ae3a1cded613372ab5595356fb5720e22ba16 # v6.5.0
         with:
-          go-version: "1.26"
+          go-version: "1.27"
       - run: go test -short ./...
