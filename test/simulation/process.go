@@ -67,15 +67,8 @@ func (p *process) options(r *rand.Rand, addr string) *redis.Options {
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
-	setPipelinePool(options)
+	options.PipelinePoolSize, options.PipelineReadBufferSize, options.PipelineWriteBufferSize = 100, buffers, buffers
 	return options
-}
-
-// setPipelinePool sizes the pool for pipelines like the other, in the versions of go-redis that have one.
-func setPipelinePool(options any) {
-	options.PipelinePoolSize = 100
-	options.PipelineReadBufferSize = buffers
-	options.PipelineWriteBufferSize = buffers
 }
 
 // buffers is the size of a connection's buffers. Clearing larger ones would take much of a run.
