@@ -91,7 +91,7 @@ func clusterClient(o *redis.Options) *redis.ClusterClient {
 		ReadBufferSize: buffers, WriteBufferSize: buffers,
 		DisableIdentity: true, MaintNotificationsConfig: o.MaintNotificationsConfig,
 	}
-	setPipelinePool(options)
+	options.PipelinePoolSize, options.PipelineReadBufferSize, options.PipelineWriteBufferSize = 100, buffers, buffers
 	client := redis.NewClusterClient(options)
 	if err := client.Get(context.Background(), "nothing").Err(); !errors.Is(err, redis.Nil) {
 		panic(err)
