@@ -106,7 +106,8 @@ func isClosedConn(err error) bool {
 	if failed := new(net.OpError); errors.As(err, &failed) {
 		return failed.Op != "dial" && !failed.Timeout()
 	}
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+	// A connection in memory, such as one of redislocktest, reports a closed pipe.
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.ErrClosedPipe)
 }
 
 // isMissing reports whether the master has replied nil. A Sentinel that does not know the master replies nil too, which
