@@ -96,7 +96,10 @@ func (r *receiver) onError(err error, aboutSecondary bool) error {
 	case r.up && isPingRefusal(err):
 		return r.onMessage(&redis.Pong{})
 	case forbidden && (r.up || !s.opts.NeedsPrimary):
-		r.up = true // only secondary channels were refused
+		r.up = true // the connection still serves the channels that it has
+		if s.opts.NeedsPrimary && (!aboutSecondary || protocol.IsForbidden(err, "ssubscribe")) {
+			r.onBusy() // a right was taken away since the connection began, and nothing else asks for a primary channel again
+		}
 		s.user.Forbidden(r.conn, protocol.RedactArgs(err))
 	case s.opts.Sharded && protocol.IsUnknownCommand(err, "ssubscribe"):
 		return fmt.Errorf("a cluster needs Redis 7.0 or newer, which has sharded channels: %w", err)
@@ -115,7 +118,7 @@ func (r *receiver) onSilence(timeout error) error {
 	r.s.base.Mu.LockFirst()
 	unused := r.s.user.IsUnused()
 	r.s.base.Mu.Unlock()
-	if unused && !r.s.opts.Keep {
+	if unused {
 		return errUnused
 	}
 	r.pinged = true // the health check of PubSub.Channel would send the ping, but not wait for the pong

@@ -3,6 +3,7 @@ package servers
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -275,6 +276,39 @@ func TestClusterMinimalACLUser(t *testing.T) {
 	for _, server := range c.Servers {
 		require.Empty(t, aclDenials(t, c.Node(server), "config"))
 	}
+}
+
+// The right to subscribe is taken away for a while, and the subscription stays open for a waiter in another slot.
+func TestClusterWaiterJoinsOnceItMaySubscribeAgain(t *testing.T) {
+	harness.Parallel(t)
+	c := redistest.StartCluster(t, 3, 0)
+	setUser := func(rules ...any) {
+		for _, server := range c.Servers {
+			require.NoError(t, c.Node(server).Do(ctx, append([]any{"acl", "setuser", "locker"}, rules...)...).Err())
+		}
+	}
+	setUser("on", ">secret", "allkeys", "allchannels", "+@all")
+	admin := c.Client(nil)
+	holders := harness.NewManager(t, c.Client(nil))
+	m := harness.NewManager(t, c.Client(func(o *redis.ClusterOptions) { o.Username, o.Password = "locker", "secret" }))
+	const early, late = "{b}", "{f}" // slots 3300 and 3168
+	master, err := admin.MasterForKey(ctx, late)
+	require.NoError(t, err)
+	first, second := harness.Acquire(t, holders, early, time.Minute), harness.Acquire(t, holders, late, time.Minute)
+	waiting := m.Lock(ctx, early, time.Minute)
+	harness.AwaitWaiters(t, admin, early, 1)
+
+	setUser("-subscribe", "-ssubscribe")
+	refused := m.Lock(ctx, late, time.Minute)
+	harness.Eventually(t, "the channel is refused", func() bool {
+		return slices.ContainsFunc(master.ACLLog(ctx, 10).Val(), func(e *redis.ACLLogEntry) bool { return e.Object == "ssubscribe" })
+	})
+	setUser("+@all")
+	harness.AwaitWaiters(t, admin, late, 1)
+	require.NoError(t, first.Unlock())
+	require.NoError(t, second.Unlock())
+	harness.Serve(t, waiting)
+	harness.Serve(t, refused)
 }
 
 // Redis before 7.0 has no sharded channels: who has to wait is told what is missing.
