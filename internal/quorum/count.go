@@ -119,6 +119,12 @@ func (c *Count) Winner() (holder string, taken bool) {
 	return "", false
 }
 
+// MetOlderKey reports whether the node has refused because of a key that no undecided vote with the same TTL can have set.
+func (c *Count) MetOlderKey(node int) bool {
+	a := c.Answers[node]
+	return a.Verdict == protocol.No && (c.TTL-a.Remaining).Abs() > c.WaitLimit()
+}
+
 // LeaseOf returns how long holder will keep its majority, according to the nodes' answers.
 func (c *Count) LeaseOf(holder string) time.Duration {
 	var leases []time.Duration

@@ -56,6 +56,56 @@ func TestQuorumOneOfSimultaneousTriesWins(t *testing.T) {
 	}
 }
 
+// Rivals that kept their part of the near nodes during each wait for a far one would split each other's votes again and again.
+func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
+	const ttl, far = 15 * time.Second, 700 * time.Millisecond
+	// split returns once a try has lost its first vote, in which it has won only node 1.
+	split := func(t *testing.T, q *harness.QuorumBubble, rivalsLease time.Duration) <-chan error {
+		p := q.Process()
+		require.NoError(t, harness.Acquire(t, p.LockManager, "warm", time.Minute).Unlock())
+		synctest.Wait()
+		p.Ways[2].Delay.Store(int64(far))
+		require.NoError(t, q.Servers[0].Set("key", "rival"))
+		q.Servers[0].SetTTL("key", rivalsLease)
+		require.NoError(t, q.Servers[2].Set("key", "another"))
+		result := make(chan error, 1)
+		go func() {
+			_, err := p.TryLock(ctx, "key", ttl)
+			result <- err
+		}()
+		time.Sleep(far)
+		synctest.Wait()
+		return result
+	}
+	t.Run("against a rival's vote", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			result := split(t, q, ttl)
+			for range 90 {
+				q.Servers[0].SetTTL("key", ttl) // the rival votes again
+				time.Sleep(10 * time.Millisecond)
+				synctest.Wait()
+				require.False(t, q.Servers[1].Exists("key"), "the try keeps the rival from a near node")
+			}
+			q.Servers[2].Del("key")
+			for range 20 { // the rival stays, so the far node has to be asked again
+				q.Servers[0].SetTTL("key", ttl)
+				time.Sleep(100 * time.Millisecond)
+			}
+			require.Len(t, result, 1)
+			require.NoError(t, <-result)
+		})
+	})
+	t.Run("but not against an older key", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			result := split(t, q, ttl/2)
+			q.Servers[2].Del("key")
+			began := time.Now()
+			require.NoError(t, <-result)
+			require.LessOrEqual(t, time.Since(began), far+250*time.Millisecond, "one pause, and one vote")
+		})
+	})
+}
+
 // If no vote has a winner, no call says that the key is taken.
 func TestQuorumSplitVoteIsNotReportedAsTaken(t *testing.T) {
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
