@@ -9,7 +9,7 @@ require (
 	github.com/mattn/go-runewidth v0.0.34
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270108005211-a25f83e03e86
-	github.com/redislock/redislock/ui v0.0.0-20270105152248-62f5e2648788
+	github.com/redislock/redislock/ui v0.0.0-20270108005511-79ffdd2731f7
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
 	github.com/stretchr/testify v1.12.1
