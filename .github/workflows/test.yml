@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [library, troubles, plain, modules, lint]
+        step: [test, library, troubles, plain, modules, lint]
     runs-on: ubuntu-latest
     timeout-minutes: 60 # with an empty build cache
     container: golang:1.27-bookworm # Debian 12, with Redis 7.0
