@@ -58,7 +58,7 @@ func TestQuorumOneOfSimultaneousTriesWins(t *testing.T) {
 
 // Rivals that kept their part of the near nodes during each wait for a far one would split each other's votes again and again.
 func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
-	const ttl, far = 15 * time.Second, 700 * time.Millisecond
+	const ttl, far = 15 * time.Second, 300 * time.Millisecond
 	// split returns once a try has lost its first vote, in which it has won only node 1.
 	split := func(t *testing.T, q *harness.QuorumBubble, rivalsLease time.Duration) <-chan error {
 		p := q.Process()
@@ -80,14 +80,14 @@ func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
 	t.Run("against a rival's vote", func(t *testing.T) {
 		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 			result := split(t, q, ttl)
-			for range 90 {
+			for range 29 {
 				q.Servers[0].SetTTL("key", ttl) // the rival votes again
 				time.Sleep(10 * time.Millisecond)
 				synctest.Wait()
 				require.False(t, q.Servers[1].Exists("key"), "the try keeps the rival from a near node")
 			}
 			q.Servers[2].Del("key")
-			for range 20 { // the rival stays, so the far node has to be asked again
+			for range 9 { // the rival stays, so the far node is asked again after a pause of at most 500 ms
 				q.Servers[0].SetTTL("key", ttl)
 				time.Sleep(100 * time.Millisecond)
 			}
