@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/redislock/redislock v0.0.0-20270108005211-a25f83e03e86
+	github.com/redislock/redislock v0.0.0-20270108065810-e2159cb40e11
 )
 
 require (
