@@ -390,7 +390,7 @@ func TestLateJoinMayRequeueOnlyACallerThatHasLeft(t *testing.T) {
 	verify(t, in, "G2", "first come, first served", true)
 }
 
-// The key of a lock that is reported lost may be given back, but not before its ValidUntil. An Unlock that
+// The key of a lock that is reported lost may be given back, but not before its ValidUntil. An Unlock or a kill that
 // comes afterwards changes nothing about that.
 func TestKeyMustExistBetweenLossSignalAndValidUntil(t *testing.T) {
 	for passed, early := range map[int64]bool{985: true, 995: false} {
@@ -406,6 +406,9 @@ func TestKeyMustExistBetweenLossSignalAndValidUntil(t *testing.T) {
 		w.unlock(next)
 		verify(t, w.input(), "G8", "owners", early)
 		w.pass(20)
+		killed := w.input()
+		killed.Events = append(slices.Clone(killed.Events), history.Event{At: w.now, Process: "p1", Kind: history.Killed})
+		verify(t, killed, "G8", "owners", early)
 		w.unlock(a)
 		verify(t, w.input(), "G8", "owners", early)
 	}

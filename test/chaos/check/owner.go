@@ -150,7 +150,7 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 		return fmt.Sprintf("at least %s before its Unlock", milliseconds(unlock.At-latest))
 	case unlock != nil:
 		return ""
-	case o.process.killed != math.MaxInt64:
+	case o.process.killed != math.MaxInt64 && !slices.ContainsFunc(o.members(), (*op).wasLost): // a loss came before the kill
 		return "though its process was killed and had not called Unlock"
 	}
 	// A message that came late may have a lock given back that was lost by then. The end of a lease is signalled a
