@@ -75,6 +75,22 @@ func TestRepeatedJoinDoesNotProveOtherWaitersAreQueued(t *testing.T) {
 	requireConfirming(t, m, second, "after any request that was sent twice")
 }
 
+// A waiter that rejoined on its own has another one checked, but not at every recheck (G11).
+func TestWaiterThatRejoinedAloneHasTheOthersCheckedOnce(t *testing.T) {
+	m, first, _ := newVerified(t)
+	second := addUnsent(m, first.line)
+	first.line.unsent = nil
+	second.status.MayHaveJoined()
+	first.status.PlaceLost()
+	look := &op{kind: opAcquire, ticket: first, acquire: acquireRecheck}
+	m.checkOtherWaiters(look, false)
+	requireConfirming(t, m, second, "the place of the second")
+
+	second.status.Answered()
+	m.checkOtherWaiters(look, false)
+	require.False(t, second.status.Acquiring())
+}
+
 func TestGrantIsTrustedAfterSuccessfulProbe(t *testing.T) {
 	m, l, g := newVerified(t)
 	m.onGrant(g, source{by: byMessage, shard: m.Servers[0]}, time.Now())

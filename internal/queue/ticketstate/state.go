@@ -181,6 +181,10 @@ func (s *State) PlaceLost() Next {
 	return Confirm
 }
 
+// OthersChecked records that another waiter was checked since the ticket rejoined on its own. From then on, its place stands
+// for those of the others again.
+func (s *State) OthersChecked() { s.set(requeued, false) }
+
 // TakenOut records that a local handover has taken the ticket out of the queue.
 func (s *State) TakenOut() { s.set(mayBeStored|joined|needsConfirm, false) }
 
