@@ -123,6 +123,15 @@ func (m *mix) brokenDuring(c *claim) bool {
 	})
 }
 
+// metLeftovers reports whether a lost lock with a chosen value may still have had one of a claim's keys on some nodes. Such a
+// lock releases nothing (G8).
+func (m *mix) metLeftovers(c *claim) bool {
+	return slices.ContainsFunc(m.claims, func(x *claim) bool {
+		shares := slices.ContainsFunc(x.keys, func(key string) bool { return slices.Contains(c.keys, key) })
+		return shares && x.chosen && errors.Is(x.loss, redislock.ErrLost) && x.over <= c.answered && c.called < x.over+x.ttl
+	})
+}
+
 // checkAnswer checks that a call has failed only for a reason, and has not waited for a free key.
 func (m *mix) checkAnswer(c *claim) {
 	is := func(target error) bool { return errors.Is(c.err, target) }
@@ -140,6 +149,7 @@ func (m *mix) checkAnswer(c *claim) {
 	case is(redislock.ErrLost) && c.late && !c.renews:
 	case is(redislock.ErrLost) && c.late && c.service.closed <= c.answered: // which has ended its renewals
 	case is(redislock.ErrNotAcquired) && c.tries, (is(redislock.ErrNotAcquired) || is(redislock.ErrLost)) && m.brokenDuring(c):
+	case c.tries && strings.Contains(c.err.Error(), "nobody has won the vote") && m.metLeftovers(c):
 	default:
 		explained = !m.calm(c.called, c.answered)
 	}

@@ -212,6 +212,9 @@ func (l *Ledger) Step(after State, step Step) {
 	}
 	l.keptExpired(before, after, gone, step)
 	come, released := l.ended(before, gone, come, step)
+	if challenge, _ := before.Challenge(); challenge != "" && before.Ends < step.To {
+		l.lapsed = true // the key has expired with a challenge in it, which is nobody's hold
+	}
 	l.let(after, come, step, joinedBefore)
 	if before.Value != after.Value && isPhase(before.Value) {
 		l.over[before.Value] = true

@@ -144,6 +144,18 @@ func TestLedgerAdmitsANewCallerAfterAnUnconfirmedRelease(t *testing.T) {
 	}
 }
 
+// A newcomer may take a key that has expired with a challenge in it, but not before.
+func TestLedgerAdmitsANewCallerAfterAChallengeHasExpired(t *testing.T) {
+	for at, want := range map[int64]bool{900: true, 1100: false} {
+		found, queue := false, line(writer+" b")
+		ledger := sharers.Ledger{Owners: owners{}, Broken: func(guarantee, _ string, _ ...string) { found = found || guarantee == "G2" }}
+		challenged := map[string]float64{"P.1.a": -3, "declared": -5, "6:redislock:challenge:m": 500}
+		ledger.Step(sharers.State{Value: "P.1.a", Ends: 1000, Sharers: challenged, Queue: queue}, sharers.Step{})
+		ledger.Step(sharers.State{Value: "g", Ends: 3000, Queue: queue}, sharers.Step{From: at, To: at})
+		require.Equal(t, want, found, at)
+	}
+}
+
 // A waiter that has missed its grant may come back to a place that it had, and to no other place ahead of the rest.
 func TestLedgerTracksAllPositionsOfAWaiter(t *testing.T) {
 	b := protocol.Member{Manager: "m", Seq: 1, Kind: writer, Value: "b"}.String()
