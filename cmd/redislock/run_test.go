@@ -222,7 +222,11 @@ func TestExitCodes(t *testing.T) {
 			p := nobody.start(t, c.args...)
 			p.output(c.code)
 			if c.code != 0 && name != "doctor" {
-				require.Regexp(t, `(?s)^redislock: .+\n$`, p.errOut.String())
+				warning := ""
+				if c.code == codeUnreachable { // the client's random pauses between dials may add up to the 2.5 s after which it is logged
+					warning = `(time=\S+ level=WARN msg="redislock: requests are not served, [^\n]+\n)?`
+				}
+				require.Regexp(t, `(?s)^`+warning+`redislock: .+\n$`, p.errOut.String())
 			}
 		})
 	}
