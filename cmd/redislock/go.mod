@@ -8,7 +8,7 @@ require (
 	github.com/creack/pty v1.1.25
 	github.com/mattn/go-runewidth v0.0.34
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270108093154-5a8d2723eb75
+	github.com/redislock/redislock v0.0.0-20270108103543-ed6895ec4521
 	github.com/redislock/redislock/ui v0.0.0-20270108093156-c23ca9513a7d
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
