@@ -78,10 +78,7 @@ var kinds = []kind{
 		o.PipelineReadBufferSize = 16
 		o.PipelineWriteBufferSize = 16
 	})},
-	{"named", onServer(0, func(o *redis.Options) {
-		o.ClientName, o.IdentitySuffix = "an-app", "with-locks"
-		o.UnstableResp3 = true // deprecated in later versions, but some programs have it
-	})},
+	{"named", onServer(0, func(o *redis.Options) { o.ClientName, o.IdentitySuffix = "an-app", "with-locks" })},
 	{"anonymous-fifo", onServer(0, func(o *redis.Options) {
 		o.DisableIdentity, o.PoolFIFO = true, true
 		o.MaintNotificationsConfig = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}
