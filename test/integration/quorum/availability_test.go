@@ -104,6 +104,17 @@ func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
 			require.LessOrEqual(t, time.Since(began), far+250*time.Millisecond, "one pause, and one vote")
 		})
 	})
+	t.Run("nor if a near node gives no vote", func(t *testing.T) {
+		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
+			q.Servers[0].SetError("OOM command not allowed when used memory > 'maxmemory'.")
+			defer q.Servers[0].SetError("")
+			result := split(t, q, ttl)
+			q.Servers[2].Del("key")
+			began := time.Now()
+			require.NoError(t, <-result)
+			require.LessOrEqual(t, time.Since(began), far+250*time.Millisecond, "one pause, and one vote")
+		})
+	})
 }
 
 // If no vote has a winner, no call says that the key is taken.
