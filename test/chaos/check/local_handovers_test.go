@@ -99,3 +99,35 @@ func TestGrantMayBeRecordedAfterTheNextHoldBegins(t *testing.T) {
 	verify(t, in, "G20", "passed on", false)
 	verify(t, in, "G10", "rising in Redis", false)
 }
+
+// That a's lock was lost says nothing about b, which has the key after it until their process is killed.
+func TestKeyOfAKilledHolderMustStayAlsoIfItsPredecessorWasLost(t *testing.T) {
+	w := newWorld()
+	a := w.lock("a", "k", "p1", 1000, false)
+	w.pass(3)
+	b := w.lock("b", "k", "p1", 1000, false)
+	w.pass(3)
+	next := w.lock("next", "k", "p2", 1000, false)
+	w.pass(980)
+	w.begin()
+	k := w.key("k")
+	k.deadline = w.wall() + 1000
+	w.entry("PEXPIREAT", "k", strconv.FormatInt(k.deadline, 10))
+	w.entry("ZPOPMIN", queueOf("k"), "1")
+	k.queue = k.queue[1:]
+	token := w.draw()
+	w.pass(1)
+	a.ended = true
+	w.event(history.Done, a, func(e *history.Event) { e.Err, e.Is, e.ValidUntil = "lease ended", "lost", a.validUntil })
+	w.event(history.Unlock, a, nil)
+	w.event(history.Unlocked, a, nil)
+	b.granted, b.validUntil = true, w.now+980e6
+	w.event(history.Granted, b, func(e *history.Event) { e.Token, e.ValidUntil, e.Value = token, b.validUntil, a.name })
+	w.pass(20)
+	w.kill("p1")
+	w.pass(50)
+	w.begin()
+	w.handOver("k")
+	w.unlock(next)
+	verify(t, w.input(), "G8", "owners", true)
+}

@@ -145,12 +145,13 @@ func (r *run) unreleased(o *op, hold *aof.Hold) string {
 	unlock := o.released()
 	// An Unlock that comes after the lease has run out may find the key given back already: see below.
 	stillHeld := func(x *op) bool { return latest < x.unlock.At-clockError && (!x.wasLost() || latest < x.lastValid()) }
+	heldUntilKilled := func(x *op) bool { return x.unlock == nil && !x.wasLost() }
 	switch {
 	case unlock != nil && slices.ContainsFunc(o.members(), stillHeld):
 		return fmt.Sprintf("at least %s before its Unlock", milliseconds(unlock.At-latest))
 	case unlock != nil:
 		return ""
-	case o.process.killed != math.MaxInt64 && !slices.ContainsFunc(o.members(), (*op).wasLost): // a loss came before the kill
+	case o.process.killed != math.MaxInt64 && slices.ContainsFunc(o.members(), heldUntilKilled):
 		return "though its process was killed and had not called Unlock"
 	}
 	// A message that came late may have a lock given back that was lost by then. The end of a lease is signalled a
