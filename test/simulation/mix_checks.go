@@ -128,7 +128,11 @@ func (m *mix) brokenDuring(c *claim) bool {
 func (m *mix) metLeftovers(c *claim) bool {
 	return slices.ContainsFunc(m.claims, func(x *claim) bool {
 		shares := slices.ContainsFunc(x.keys, func(key string) bool { return slices.Contains(c.keys, key) })
-		return shares && x.chosen && errors.Is(x.loss, redislock.ErrLost) && x.over <= c.answered && c.called < x.over+x.ttl
+		until := x.over + x.ttl
+		if !x.renews && !x.extends { // so no node has a longer lease than its holder knew of
+			until = min(until, x.expires+x.ttl/40+prompt)
+		}
+		return shares && x.chosen && errors.Is(x.loss, redislock.ErrLost) && x.over <= c.answered && c.called < until
 	})
 }
 

@@ -148,6 +148,7 @@ func (a *actor) work(ctx context.Context, c *claim) {
 	case 0:
 		contended = uses(c.lock.Contended)()
 	case 1:
+		a.mix.locked(func() { c.extends = true })
 		within, cancel := a.context()
 		a.mix.tell("%s has extended: %v", c, uses(c.lock.Extend)(within, time.Millisecond*10+a.upTo(c.ttl*9/10)))
 		cancel()

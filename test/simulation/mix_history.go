@@ -62,6 +62,7 @@ type claim struct {
 
 	tries   bool // it does not wait, or only for a time
 	renews  bool // until it is unlocked
+	extends bool // its caller has called Extend
 	nested  bool // its session may hold another lock
 	chosen  bool // it has a value of the caller's choice
 	aside   bool // it does not simply join the line when it is called
