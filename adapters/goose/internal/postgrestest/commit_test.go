@@ -17,6 +17,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
 	gooselock "github.com/redislock/redislock/adapters/goose"
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
@@ -39,13 +40,13 @@ func newSingle(t *testing.T) *single {
 	return &single{db, store, redistest.Start(t).Client(nil)}
 }
 
-func (s *single) up(t *testing.T, statements string, then func()) error {
+func (s *single) up(t *testing.T, statements string, then func(), opts ...redislock.LockOption) error {
 	step := &goose.GoFunc{RunTx: func(_ context.Context, tx *sql.Tx) error {
 		defer then()
 		_, err := tx.Exec(statements)
 		return err
 	}}
-	provider, err := gooselock.New(adaptertest.Manager(t, s.client), key).NewProviderWithStore(goose.DialectPostgres, s.store, s.db, nil,
+	provider, err := gooselock.New(adaptertest.Manager(t, s.client), key, opts...).NewProviderWithStore(goose.DialectPostgres, s.store, s.db, nil,
 		goose.WithGoMigrations(goose.NewGoMigration(1, step, nil)))
 	require.NoError(t, err)
 	_, err = provider.Up(t.Context())
@@ -71,21 +72,23 @@ func (f beforeExtension) ProcessPipelineHook(next redis.ProcessPipelineHook) red
 
 func TestNoTransactionWaitsForRedis(t *testing.T) {
 	s := newSingle(t)
-	var migrated, askedOutside atomic.Bool
+	var migrated, asked atomic.Bool
+	var open int
+	var err error
 	s.client.AddHook(beforeExtension(func() {
-		if !migrated.Load() {
-			return
-		}
-		// If this query is slow, the manager repeats its request, and goose goes on. So a transaction that begins later
-		// does not count, and the answer may come after Up has returned.
-		const query = "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND xact_start < $1"
-		var open int
-		if s.db.QueryRow(query, time.Now()).Scan(&open) == nil && open == 0 {
-			askedOutside.Store(true)
+		if migrated.Swap(false) {
+			// If this query is slow, the manager repeats its request, and goose goes on. So a transaction that begins later
+			// does not count, and the answer may come after Up has returned.
+			const query = "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND xact_start < $1"
+			err = s.db.QueryRow(query, time.Now()).Scan(&open)
+			asked.Store(true)
 		}
 	}))
-	require.NoError(t, s.up(t, "CREATE TABLE t (n int)", func() { migrated.Store(true) }))
-	require.Eventually(t, askedOutside.Load, time.Minute, 10*time.Millisecond, "Redis was never asked outside a transaction")
+	oneLease := redislock.WithAutoRenew(30 * time.Second) // so that no renewal looks like the confirmation
+	require.NoError(t, s.up(t, "CREATE TABLE t (n int)", func() { migrated.Store(true) }, oneLease))
+	require.Eventually(t, asked.Load, time.Minute, 10*time.Millisecond)
+	require.NoError(t, err)
+	require.Zero(t, open)
 }
 
 func TestFailedCommitIsReportedWithItsCauseAlone(t *testing.T) {
