@@ -9,6 +9,17 @@ import (
 	"github.com/redislock/redislock/test/chaos/history"
 )
 
+// takeOut takes the first n waiters out of the line for a local handover, with a new lease, and returns the first one's token.
+func takeOut(w *world, n int) int64 {
+	w.begin()
+	k := w.key("k")
+	k.deadline = w.wall() + 1000
+	w.entry("PEXPIREAT", "k", strconv.FormatInt(k.deadline, 10))
+	w.entry("ZPOPMIN", queueOf("k"), strconv.Itoa(n))
+	k.queue = k.queue[n:]
+	return w.draw()
+}
+
 // passing has a lock passed on from a to b and c, in the memory of their process, before d gets it from Redis.
 func passing(w *world) {
 	a := w.lock("a", "k", "p1", 1000, false)
@@ -19,13 +30,7 @@ func passing(w *world) {
 	w.pass(3)
 	d := w.lock("d", "k", "p2", 1000, false)
 	w.pass(3)
-	w.begin()
-	k := w.key("k")
-	k.deadline = w.wall() + 1000
-	w.entry("PEXPIREAT", "k", strconv.FormatInt(k.deadline, 10))
-	w.entry("ZPOPMIN", queueOf("k"), "2")
-	k.queue = k.queue[2:]
-	token := w.draw()
+	token := takeOut(w, 2)
 	w.entry("INCRBY", "redislock:fence", "1")
 	w.fence++
 	last := a
@@ -109,13 +114,7 @@ func TestKeyOfAKilledHolderMustStayAlsoIfItsPredecessorWasLost(t *testing.T) {
 	w.pass(3)
 	next := w.lock("next", "k", "p2", 1000, false)
 	w.pass(980)
-	w.begin()
-	k := w.key("k")
-	k.deadline = w.wall() + 1000
-	w.entry("PEXPIREAT", "k", strconv.FormatInt(k.deadline, 10))
-	w.entry("ZPOPMIN", queueOf("k"), "1")
-	k.queue = k.queue[1:]
-	token := w.draw()
+	token := takeOut(w, 1)
 	w.pass(1)
 	a.ended = true
 	w.event(history.Done, a, func(e *history.Event) { e.Err, e.Is, e.ValidUntil = "lease ended", "lost", a.validUntil })

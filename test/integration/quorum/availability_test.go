@@ -77,6 +77,12 @@ func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
 		synctest.Wait()
 		return result
 	}
+	requireFarNodeDecides := func(t *testing.T, q *harness.QuorumBubble, result <-chan error) {
+		q.Servers[2].Del("key")
+		began := time.Now()
+		require.NoError(t, <-result)
+		require.LessOrEqual(t, time.Since(began), far+250*time.Millisecond, "one pause, and one vote")
+	}
 	t.Run("against a rival's vote", func(t *testing.T) {
 		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 			result := split(t, q, ttl)
@@ -97,22 +103,14 @@ func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
 	})
 	t.Run("but not against an older key", func(t *testing.T) {
 		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
-			result := split(t, q, ttl/2)
-			q.Servers[2].Del("key")
-			began := time.Now()
-			require.NoError(t, <-result)
-			require.LessOrEqual(t, time.Since(began), far+250*time.Millisecond, "one pause, and one vote")
+			requireFarNodeDecides(t, q, split(t, q, ttl/2))
 		})
 	})
 	t.Run("nor if a near node gives no vote", func(t *testing.T) {
 		harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 			q.Servers[0].SetError("OOM command not allowed when used memory > 'maxmemory'.")
 			defer q.Servers[0].SetError("")
-			result := split(t, q, ttl)
-			q.Servers[2].Del("key")
-			began := time.Now()
-			require.NoError(t, <-result)
-			require.LessOrEqual(t, time.Since(began), far+250*time.Millisecond, "one pause, and one vote")
+			requireFarNodeDecides(t, q, split(t, q, ttl))
 		})
 	})
 }
