@@ -3,7 +3,7 @@
 //
 // # States
 //
-// A [Base] is Serving, then Stopping (no new locks), Closing and Closed (no waiters); finally CloseDone is closed. The
+// A [Base] is Serving, then Stopping (no new work), Closing and Closed (no waiters); finally CloseDone is closed. The
 // phase never goes back. Shutdown stays in Stopping until the holders have finished.
 //
 // The mutex is a [Monitor], which collects deferred work while it is held. UnlockAndRun calls each [UnlockHook], releases the

@@ -6,7 +6,7 @@ type Phase uint8
 // The phases of a manager.
 const (
 	Serving  Phase = iota
-	Stopping       // Shutdown or Close was called: no more locks are granted
+	Stopping       // Shutdown or Close was called: no more locks are granted, except for a while to holders
 	Closing        // Close has begun
 	Closed         // Close has rejected all waiters
 )
