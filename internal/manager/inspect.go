@@ -26,6 +26,12 @@ func (m *Manager) Inspect(ctx context.Context, key string) (inspect.Info, error)
 	return a.info, nil
 }
 
+// SeesWaiters reports whether callers like those of this manager wait in a queue in Redis.
+func (m *Manager) SeesWaiters() bool { return !m.quorum && m.Opts.Poll == 0 }
+
+// SeesGuardPause reports whether GuardPause can tell of a pause.
+func (m *Manager) SeesGuardPause() bool { return m.onePause }
+
 // GuardPause returns what is left of the restart guard's pause. Its key is the same for all prefixes.
 func (m *Manager) GuardPause(ctx context.Context) (time.Duration, error) {
 	if ctx == nil {

@@ -27,6 +27,10 @@ const (
 
 	// maxValueLen is how much of a value is read to decide whether it is an owner value.
 	maxValueLen = 128
+
+	// awayTimeout is how long a scan waits for one of several servers that was unavailable in its latest scan. A page
+	// scans again and again, and a dead server would make the locks of the others stale each time.
+	awayTimeout = time.Second
 )
 
 // Locks yields, in no order, the taken keys that match the pattern after the manager's prefix.
@@ -60,12 +64,17 @@ func (w *listing) scanAll(pattern string) {
 		w.fail("", err)
 		return
 	}
-	for i, server := range servers {
-		sender := calls.NewSender(&w.m.Base, server, nil)
+	for i, client := range servers {
+		sender := calls.NewSender(&w.m.Base, client, nil)
 		for cursor, first := "0", true; first || cursor != "0"; first = false {
-			page, err := w.scan(sender, cursor, pattern)
+			page, err := w.scan(sender, cursor, pattern, w.timeoutFor(i))
+			if err != nil && len(servers) > 1 && server.IsUnavailable(err) {
+				w.m.away.Store(i, true)
+			} else {
+				w.m.away.Delete(i)
+			}
 			if err != nil {
-				if !w.fail("", fmt.Errorf("server %d of %d: %w", i+1, len(servers), err)) {
+				if !w.fail("", w.m.errors.Scan(i+1, len(servers), w.m.quorum, err)) {
 					return
 				}
 				break
@@ -76,6 +85,14 @@ func (w *listing) scanAll(pattern string) {
 			cursor = page.next
 		}
 	}
+}
+
+// timeoutFor returns how long a step waits for the server with that index.
+func (w *listing) timeoutFor(i int) time.Duration {
+	if _, away := w.m.away.Load(i); away {
+		return awayTimeout
+	}
+	return calls.DefaultTimeout
 }
 
 // masters returns the clients of the servers to scan.
@@ -138,9 +155,11 @@ type scanPage struct {
 }
 
 // scan reads one page of a server's keys.
-func (w *listing) scan(sender *calls.Sender, cursor, pattern string) (page scanPage, err error) {
+func (w *listing) scan(sender *calls.Sender, cursor, pattern string, timeout time.Duration) (page scanPage, err error) {
 	began := time.Now()
-	call := func(args ...any) *calls.Call { return &calls.Call{Args: args, Waiter: calls.Caller, Began: began} }
+	call := func(args ...any) *calls.Call {
+		return &calls.Call{Args: args, Waiter: calls.Caller, Began: began, Timeout: timeout}
+	}
 	reply, err := sender.Do(w.ctx, call("scan", cursor, "match", pattern, "count", scanCount, "type", "string"))
 	if protocol.MayBeProxyError(err) { // a proxy may not know TYPE
 		reply, err = sender.Do(w.ctx, call("scan", cursor, "match", pattern, "count", scanCount))

@@ -78,6 +78,11 @@ var notPlayed = map[string]string{
 	"Mode.UnmarshalText":     "only parses text",
 	"ObserverFunc.Observe":   "the manager calls it",
 	"Result.OK":              "only reads a field",
+	"ScanError.Error":        prints,
+	"ScanError.Unwrap":       "errors.Is calls it",
+
+	"LockManager.SeesGuardPause": "only reads a field",
+	"LockManager.SeesWaiters":    "only reads fields",
 }
 
 const prints = "only makes text"

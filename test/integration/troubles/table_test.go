@@ -123,9 +123,9 @@ var sendNothing = strings.Fields(`
 	Lock.Context Lock.Done Lock.Err Lock.Format Lock.Handle Lock.Key Lock.LogValue Lock.Mode Lock.Settled Lock.Token
 	Lock.Tokens Lock.ValidUntil Lock.Value
 	LockManager.Elector LockManager.Format LockManager.LogValue LockManager.Prefix LockManager.Semaphore LockManager.Session
-	LockManager.Stats`)
+	LockManager.SeesGuardPause LockManager.SeesWaiters LockManager.Stats`)
 
-var plainValues = strings.Fields("Counts DeadlockError Error EventKind HeldError KeyspaceMode Mode ObserverFunc Result")
+var plainValues = strings.Fields("Counts DeadlockError Error EventKind HeldError KeyspaceMode Mode ObserverFunc Result ScanError")
 
 func TestTableHasEveryPublicCall(t *testing.T) {
 	listed := slices.Clone(sendNothing)
