@@ -28,6 +28,9 @@ type State struct {
 	AtLeast    bool    `json:"held_at_least,omitempty"`     // see Lock.AtLeast
 	Leader     bool    `json:"leader,omitempty"`            // see Lock.Leader
 	Deadlock   bool    `json:"possible_deadlock,omitempty"` // see Graph.IsDeadlocked
+
+	WaitingUnknown bool `json:"waiting_unknown,omitempty"` // see Lock.WaitingUnknown
+	PauseUnknown   bool `json:"pause_unknown,omitempty"`   // the restart guard may hold new locks back, although PausedFor is 0
 }
 
 // Party is the JSON form of a holder or a waiter.
@@ -78,7 +81,7 @@ func heldBackFor(info redislock.Info, p redislock.Party) time.Duration {
 func (l *Lock) State() State {
 	s := StateOf(l.Info)
 	seconds := l.For.Seconds()
-	s.For, s.AtLeast, s.Leader = &seconds, l.AtLeast, l.Leader
+	s.For, s.AtLeast, s.Leader, s.WaitingUnknown = &seconds, l.AtLeast, l.Leader, l.WaitingUnknown
 	return s
 }
 

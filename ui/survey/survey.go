@@ -28,6 +28,9 @@ type Lock struct {
 	// ever. It is known 2 s after the election.
 	Leader bool
 
+	// WaitingUnknown reports that callers may wait whom QueueLen does not count: see LockManager.SeesWaiters.
+	WaitingUnknown bool
+
 	acquired, ends time.Time // by the server's clock; see Orders
 }
 
@@ -60,8 +63,14 @@ type Reading struct {
 	Handovers int
 	Since     time.Duration // time since the previous reading; 0 for the first
 
-	// Err says which servers or keys could not be read, if any. The reading still covers the others.
-	Err error
+	// WaitingUnknown reports that Waiting and Contended are only lower bounds: the manager sees no waiters, or locks may be
+	// missing.
+	WaitingUnknown bool
+
+	// Busy is for how long the reading has kept Redis busy. It is less than Took if it has waited for a dead server.
+	Busy time.Duration
+
+	Gaps
 }
 
 // A Survey keeps state from one reading to the next. The zero value is ready to use. A Survey is not safe for
@@ -71,7 +80,8 @@ type Survey struct {
 	lines   map[string]bool      // keys that were waited for
 	ends    map[string]time.Time // see endOf
 	last    time.Time            // when the last reading was complete
-	whole   time.Time            // when the last reading without errors began
+	whole   time.Time            // when the last reading that missed no lock began
+	busy    time.Duration        // how long the last reading took that waited for no dead server
 }
 
 // A holding identifies a holder of a key. IDs alone do not: all locks with WithValue have the same.
@@ -97,7 +107,13 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 	ends := make(map[string]time.Time, len(s.ends))
 	var failures []error
 	var serverBegan time.Time
+	var waited time.Duration // for servers that are unavailable
+	yielded := began
 	for info, err := range m.Locks(ctx, pattern) {
+		if errors.Is(err, redislock.ErrUnavailable) {
+			waited += time.Since(yielded)
+		}
+		yielded = time.Now()
 		if err != nil {
 			failures = append(failures, err)
 			continue
@@ -105,7 +121,7 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 		if serverBegan.IsZero() {
 			serverBegan = info.At
 		}
-		l := Lock{Info: info, acquired: never, ends: steady(s.ends[info.Key], endOf(info), leaseSlack)}
+		l := Lock{Info: info, WaitingUnknown: !m.SeesWaiters(), acquired: never, ends: steady(s.ends[info.Key], endOf(info), leaseSlack)}
 		ends[info.Key] = l.ends
 		l.For, l.AtLeast = HeldFor(info)
 		for _, p := range info.Holders {
@@ -142,12 +158,16 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 		r.Locks = append(r.Locks, l)
 	}
 	markLeaders(ctx, m, r.Locks, holders)
-	r.At, r.Err = time.Now(), errors.Join(failures...)
-	r.Took = r.At.Sub(began)
+	r.At, r.Gaps = time.Now(), GapsOf(ctx, failures, len(r.Locks))
+	r.Took, r.WaitingUnknown = r.At.Sub(began), !m.SeesWaiters() || r.Err != nil
+	if waited == 0 {
+		s.busy = r.Took
+	}
+	r.Busy = min(r.Took, cmp.Or(s.busy, r.Took-waited))
 	if !s.last.IsZero() {
 		r.Since = r.At.Sub(s.last)
 	}
-	if r.Err != nil && len(r.Locks) == 0 {
+	if r.Outage {
 		return r // the next reading is compared with the previous one
 	}
 	if r.Err != nil { // a missing holder may still hold its lock
