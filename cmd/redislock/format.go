@@ -19,7 +19,14 @@ import (
 )
 
 // show prints the state of a key.
-func (a *app) show(info redislock.Info) { a.showWith(info, survey.StateOf(info)) }
+func (a *app) show(info redislock.Info) { a.showWith(info, a.jsonOf(info)) }
+
+// jsonOf returns the JSON form of the state of a key.
+func (a *app) jsonOf(info redislock.Info) survey.State {
+	s := survey.StateOf(info)
+	s.WaitingUnknown = a.server.quorum
+	return s
+}
 
 // showWith prints the state of a key, with what further requests have added to s.
 func (a *app) showWith(info redislock.Info, s survey.State) {
@@ -37,7 +44,11 @@ func (a *app) showWith(info redislock.Info, s survey.State) {
 	if s.PausedFor > 0 {
 		how += "; the restart guard holds new locks back for another " + left(time.Duration(s.PausedFor*float64(time.Second)))
 	}
-	fmt.Fprintf(a.out, "%s  %s: %s; %d waiting\n", info.At.Local().Format(time.TimeOnly), shown(info.Key), how, info.QueueLen)
+	how += "; " + waitersOf(s)
+	if s.PauseUnknown {
+		how += "; whether the restart guard holds new locks back is not known"
+	}
+	fmt.Fprintf(a.out, "%s  %s: %s\n", info.At.Local().Format(time.TimeOnly), shown(info.Key), how)
 	if len(info.Holders)+len(info.Queue) == 0 {
 		return
 	}
@@ -68,8 +79,27 @@ func (a *app) showChange(info redislock.Info) {
 		return
 	}
 	p := info.Holders[0]
-	fmt.Fprintf(a.out, "%s  %s: %s, by %s, ID %s%s; %d waiting\n",
-		info.At.Local().Format(time.TimeOnly), shown(info.Key), stateOf(info), called(p), p.ID, andMore(info), info.QueueLen)
+	fmt.Fprintf(a.out, "%s  %s: %s, by %s, ID %s%s; %s\n",
+		info.At.Local().Format(time.TimeOnly), shown(info.Key), stateOf(info), called(p), p.ID, andMore(info), waitersOf(a.jsonOf(info)))
+}
+
+// waitersOf says how many wait for a key, as a phrase.
+func waitersOf(s survey.State) string {
+	if s.WaitingUnknown {
+		return "waiters not known"
+	}
+	return fmt.Sprint(s.Waiting, " waiting")
+}
+
+// counted returns a count. If there may be more, it is a lower bound, and 0 is no answer.
+func counted(n int, mayBeMore bool) string {
+	switch {
+	case !mayBeMore:
+		return strconv.Itoa(n)
+	case n == 0:
+		return "not known"
+	}
+	return "≥ " + strconv.Itoa(n)
 }
 
 func stateOf(info redislock.Info) string {

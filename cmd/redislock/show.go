@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -54,35 +53,43 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 		}
 		all = append(all, info)
 	}
+	gaps := survey.GapsOf(ctx, failures, len(all))
+	if gaps.Away != nil {
+		a.notice("%s: %w", nodesAway, gaps.Away)
+	}
 	slices.SortFunc(all, func(x, y redislock.Info) int { return strings.Compare(x.Key, y.Key) })
 	var leads []bool
 	if !a.json {
 		leads = findLeaders(ctx, m, all)
 	}
 	for i, info := range all {
+		s := a.jsonOf(info)
 		if a.json {
-			a.print(a.out, survey.StateOf(info))
+			a.print(a.out, s)
 			continue
 		}
-		mode := modeOf(info)
+		mode, waiting := modeOf(info), counted(s.Waiting, s.WaitingUnknown)
 		if leads[i] {
 			mode = "leader"
 		}
 		if len(info.Holders) == 0 {
-			table.row(shown(info.Key), mode, "(nobody)", "-", "-", left(info.FreeIn), fmt.Sprint(info.QueueLen), "-")
+			table.row(shown(info.Key), mode, "(nobody)", "-", "-", left(info.FreeIn), waiting, "-")
 		}
 		for _, p := range info.Holders {
-			table.row(shown(info.Key), mode, ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), fmt.Sprint(info.QueueLen), age(info, p))
+			table.row(shown(info.Key), mode, ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), waiting, age(info, p))
 		}
 	}
-	if !a.json && (len(all) > 0 || len(failures) == 0) { // an empty table would say that nothing is held
+	if !a.json && (len(all) > 0 || gaps.Err == nil) { // an empty table would say that nothing is held
 		table.print(a.out)
 	}
 	if len(all)+len(failures) == 0 && !strings.HasPrefix(pattern, "*") {
 		a.hintAtPrefix(ctx, m, pattern)
 	}
-	return errors.Join(failures...)
+	return gaps.Err
 }
+
+// nodesAway introduces survey.Gaps.Away.
+const nodesAway = "a minority of the nodes cannot be read"
 
 // maxLeaderQuestions is for how many locks ls asks whether a leader holds them, as each takes requests of its own.
 const maxLeaderQuestions = 100
@@ -117,10 +124,11 @@ func (a *app) inspectCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
-				s := survey.StateOf(info)
+				s := a.jsonOf(info)
 				s.Leader, s.Proclaim = leaderOf(ctx, m, key, info)
-				pause, _ := m.GuardPause(ctx) // without an answer, the key's state is still worth showing
+				pause, err := m.GuardPause(ctx) // without an answer, the key's state is still worth showing
 				s.PausedFor = max(s.PausedFor, pause.Seconds())
+				s.PauseUnknown = s.PausedFor == 0 && (err != nil || !m.SeesGuardPause())
 				a.showWith(info, s)
 				return nil
 			})

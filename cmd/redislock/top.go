@@ -74,6 +74,9 @@ type reading struct {
 	Top       []survey.State `json:"top"`
 	Deadlocks []string       `json:"possible_deadlocks,omitempty"` // their keys, as tables show them
 	Error     string         `json:"error,omitempty"`              // if set, some locks may be missing
+
+	WaitingUnknown bool   `json:"waiting_unknown,omitempty"` // Waiting and Contended are only lower bounds
+	Away           string `json:"nodes_away,omitempty"`      // see survey.Gaps.Away
 }
 
 func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string, b board) error {
@@ -96,7 +99,7 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case first && r.Err != nil && len(r.Locks) == 0:
+		case first && r.Outage:
 			return r.Err
 		}
 		slices.SortFunc(r.Locks, func(x, y survey.Lock) int { return survey.Orders[b.sort](&x, &y) })
@@ -112,7 +115,7 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 		if err := a.out.failure(); err != nil {
 			return err
 		}
-		timer := time.NewTimer(max(b.every-r.Took, 4*r.Took))
+		timer := time.NewTimer(max(b.every-r.Took, 4*r.Busy))
 		select {
 		case <-ctx.Done():
 			timer.Stop()
@@ -125,13 +128,16 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 func (a *app) printReading(r *survey.Reading, g *survey.Graph, b board) {
 	line := reading{
 		At: r.At, Took: r.Took.Seconds(), Locks: len(r.Locks), Waiting: r.Waiting, Contended: r.Contended,
-		Handovers: r.Handovers, Top: []survey.State{},
+		Handovers: r.Handovers, Top: []survey.State{}, WaitingUnknown: r.WaitingUnknown,
 	}
 	for _, key := range g.Deadlocked() {
 		line.Deadlocks = append(line.Deadlocks, shown(key))
 	}
 	if r.Err != nil {
 		line.Error = r.Err.Error()
+	}
+	if r.Away != nil {
+		line.Away = r.Away.Error()
 	}
 	for i := range r.Locks[:min(b.rows, len(r.Locks))] {
 		line.Top = append(line.Top, g.State(&r.Locks[i]))
@@ -165,8 +171,16 @@ func draw(screen *output, r *survey.Reading, g *survey.Graph) {
 }
 
 func writeBoard(w io.Writer, r *survey.Reading, g *survey.Graph, rows, keyWidth int) {
-	fmt.Fprintf(w, "%s  taken: %d  contended: %d  waiters: %d  handovers: ≥ %d  scan: %v\n",
-		r.At.Format(time.TimeOnly), len(r.Locks), r.Contended, r.Waiting, r.Handovers, r.Took.Round(time.Millisecond))
+	handovers := fmt.Sprint("≥ ", r.Handovers)
+	if r.WaitingUnknown { // only locks with waiters count
+		handovers = counted(r.Handovers, true)
+	}
+	fmt.Fprintf(w, "%s  taken: %s  contended: %s  waiters: %s  handovers: %s  scan: %v\n",
+		r.At.Format(time.TimeOnly), counted(len(r.Locks), r.Err != nil), counted(r.Contended, r.WaitingUnknown),
+		counted(r.Waiting, r.WaitingUnknown), handovers, r.Took.Round(time.Millisecond))
+	if r.Away != nil {
+		fmt.Fprintln(w, nodesAway+":", printable(message(r.Away)))
+	}
 	if r.Err != nil {
 		fmt.Fprintln(w, "some locks may be missing:", printable(message(r.Err)))
 	}
@@ -192,7 +206,7 @@ func writeBoard(w io.Writer, r *survey.Reading, g *survey.Graph, rows, keyWidth 
 		} else if l.Leader {
 			mode = "leader"
 		}
-		t.row(fmt.Sprint(l.QueueLen), held, lease, narrowed(shown(l.Key), keyWidth), mode, holder+andMore(l.Info), host, pid)
+		t.row(counted(l.QueueLen, l.WaitingUnknown), held, lease, narrowed(shown(l.Key), keyWidth), mode, holder+andMore(l.Info), host, pid)
 	}
 	t.print(w)
 }
