@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"slices"
 	"strings"
@@ -87,6 +88,8 @@ type app struct {
 	out     *output
 	errOut  *output
 	refused *exit // why help was not shown
+
+	logLevel slog.LevelVar // of the library's log
 }
 
 func newApp(env func(string) (string, bool), out, errOut io.Writer) *app {

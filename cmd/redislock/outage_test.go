@@ -3,16 +3,20 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 	"github.com/stretchr/testify/require"
 )
 
@@ -80,6 +84,7 @@ func TestHowLongAnOutageIsOutlasted(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
+				row.claim.look = backAt(time.Now().Add(time.Hour))
 				began := time.Now()
 				var warned []time.Duration
 				warn := func(error) { warned = append(warned, time.Since(began)) }
@@ -107,6 +112,139 @@ func TestHowLongAnOutageIsOutlasted(t *testing.T) {
 	}
 }
 
+// backAt imitates the look at a Redis that is silent until the given time.
+func backAt(back time.Time) func(context.Context) error {
+	return func(ctx context.Context) error {
+		scheduled.Sleep(ctx, min(time.Until(back), 5*time.Second))
+		if time.Now().Before(back) {
+			return cmp.Or(ctx.Err(), redislock.ErrUnavailable)
+		}
+		return nil
+	}
+}
+
+func TestOnlySilenceEndsALongWait(t *testing.T) {
+	t.Parallel()
+	const s, never, turn = time.Second, 24 * time.Hour, 10 * time.Minute
+	for name, row := range map[string]struct {
+		probed, back time.Duration
+		failures     []time.Duration // when requests fail by themselves
+		named        []time.Duration
+		end          time.Duration
+	}{
+		"frozen":                      {probed: 3 * s, back: never, named: []time.Duration{10 * s}, end: 27 * s},
+		"frozen, and a request fails": {back: never, failures: []time.Duration{25 * s}, named: []time.Duration{10 * s}, end: 30 * s},
+		"refused, then silent":        {back: never, failures: []time.Duration{2 * s}, named: []time.Duration{2 * s}, end: 30 * s},
+		"slow":                        {probed: 3 * s, back: 9 * s, end: turn},
+		"back just in time":           {back: 29 * s, named: []time.Duration{10 * s}, end: turn},
+		"refused, then back":          {back: 29 * s, failures: []time.Duration{2 * s, 28 * s}, named: []time.Duration{2 * s}, end: turn},
+		"a failure in a long wait":    {failures: []time.Duration{time.Minute}, named: []time.Duration{time.Minute}, end: turn},
+	} {
+		for _, wait := range []time.Duration{0, time.Hour} {
+			t.Run(fmt.Sprint(name, " ", wait), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					began, asked := time.Now(), 0
+					c := &claim{wait: wait, probed: row.probed, look: backAt(began.Add(row.back))}
+					var named []time.Duration
+					warn := func(error) { named = append(named, time.Since(began)) }
+					_, err := c.outlast(t.Context(), warn, func(ctx context.Context, _ *claim) (*redislock.Lock, error) {
+						if asked++; asked <= len(row.failures) {
+							scheduled.Sleep(ctx, row.failures[asked-1]-time.Since(began))
+							return nil, redislock.ErrUnavailable
+						}
+						scheduled.Sleep(ctx, turn-time.Since(began))
+						return nil, ctx.Err()
+					})
+					require.Equal(t, row.end, time.Since(began))
+					require.Equal(t, row.named, named)
+					require.Equal(t, len(row.failures)+1, asked, "a new request would lose the place in the queue")
+					if row.end == turn {
+						require.NoError(t, err)
+					} else {
+						require.Equal(t, codeUnreachable, failure(err).(*exit).code)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestRunNamesAFrozenRedisAndOutlastsIt(t *testing.T) {
+	s, server, _ := serve(t)
+	server.Freeze()
+	// With this timeout, none of the library's requests fails.
+	p := (s + "?read_timeout=10m").script(t, "exec $REDISLOCK run --wait 1h key echo ran 2>&1")
+	require.Contains(t, p.line(), "waiting up to 30s for Redis: no answer")
+	server.Thaw()
+	require.Equal(t, "ran", awaitLine(p, "ran"))
+	p.output(0)
+}
+
+func TestAQueuedWaiterNeedsNoFurtherAnswer(t *testing.T) {
+	_, server, client := serve(t)
+	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
+	w := newWaiting(newApp(lookup(nil), io.Discard, io.Discard), "key", &claim{})
+	m, err := redislock.NewLockManager(client, redislock.WithObserver(w))
+	require.NoError(t, err)
+	defer m.Close()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.Error(t, w.reach(ended, m))
+	require.NoError(t, w.reach(t.Context(), m))
+
+	defer m.Lock(t.Context(), "key", time.Minute).Unlock()
+	<-w.queued
+	server.Freeze()
+	defer server.Thaw()
+	require.NoError(t, w.reach(t.Context(), m))
+}
+
+// Inspect fails in each row, because its several round trips have one limit.
+func TestASlowRedisIsNoOutage(t *testing.T) {
+	t.Parallel()
+	for name, row := range map[string]struct {
+		seed time.Duration // how long the server of the URL takes to connect
+		away bool
+	}{
+		"slow":                   {seed: 4 * time.Second},
+		"off":                    {seed: time.Hour, away: true},
+		"another node is silent": {away: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				defer time.Sleep(2 * time.Hour) // for abandoned dials
+				dial := dialAfter(map[string]time.Duration{"127.0.0.1:1": row.seed, "127.0.0.1:2": time.Hour})
+				a := newApp(lookup(nil), io.Discard, io.Discard)
+				a.server.nodes = []*redis.Options{{Addr: "127.0.0.1:1", Dialer: dial, Protocol: 2}}
+				client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:2", Dialer: dial})
+				defer client.Close()
+				m, err := redislock.NewLockManager(client)
+				require.NoError(t, err)
+				defer m.Close()
+				require.Equal(t, row.away, isAway(newWaiting(a, "key", &claim{}).reach(t.Context(), m)))
+			})
+		})
+	}
+}
+
+func TestNothingIsLoggedOnceTheManagerIsClosed(t *testing.T) {
+	s, server, _ := serve(t)
+	var log strings.Builder
+	a := newApp(lookup(nil), io.Discard, &log)
+	require.NoError(t, a.rootCommand().ParseFlags([]string{"-u", string(s)}))
+	m, closeAll, err := a.connect()
+	require.NoError(t, err)
+	lock, err := m.Acquire(t.Context(), "key", time.Minute)
+	require.NoError(t, err)
+	server.Freeze()
+	defer server.Thaw()
+	closeAll()
+	require.Eventually(t, func() bool { return errors.Is(lock.Unlock(), redis.ErrClosed) }, within, 10*time.Millisecond)
+	a.errOut.mu.Lock()
+	defer a.errOut.mu.Unlock()
+	require.NotContains(t, log.String(), "client")
+}
+
 func TestWhatATryMakesOfTheAnswersAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	away, refused := redislock.ErrUnavailable, errors.New("NOPERM")
@@ -118,6 +256,8 @@ func TestWhatATryMakesOfTheAnswersAfterAnOutage(t *testing.T) {
 		"taken at once":            {[]error{taken}, taken},
 		"refused":                  {[]error{away, refused}, refused},
 		"taken by a stale request": {[]error{away, taken, nil}, nil},
+		"taken, then away again":   {[]error{away, taken, away}, away},
+		"taken, then paused":       {[]error{away, taken, pausedFor(time.Minute)}, away},
 		"taken for longer":         {[]error{away, taken, taken}, away},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -35,11 +35,8 @@ func (m *mistake) Error() string { return m.addr + " " + m.text }
 
 // probe fails if the settings do not fit so many of the servers that locks cannot work.
 func (a *app) probe(ctx context.Context, limit time.Duration) error {
-	s, needed := &a.server, 1
-	if s.quorum {
-		needed = len(s.nodes)/2 + 1
-	}
-	mistakes, hopeless := s.mistakes(ctx, s.nodes, needed, limit)
+	s := &a.server
+	mistakes, hopeless := s.mistakes(ctx, s.nodes, s.needed(), limit)
 	if ctx.Err() != nil {
 		return failure(context.Cause(ctx))
 	}
@@ -55,15 +52,39 @@ func (a *app) probe(ctx context.Context, limit time.Duration) error {
 	return nil
 }
 
+// needed returns how many of the nodes must be usable.
+func (s *server) needed() int {
+	if s.quorum {
+		return len(s.nodes)/2 + 1
+	}
+	return 1
+}
+
+// isSlow reports whether the servers answer a probe, but take over a second for it. Each of its round trips has the
+// client's whole timeout, whereas a call of the library has one limit for all of them.
+func (s *server) isSlow(ctx context.Context) bool {
+	began := time.Now()
+	_, good := s.probeNodes(ctx, s.nodes, s.needed())
+	return good == s.needed() && time.Since(began) > time.Second
+}
+
 // mistakes probes nodes until the needed number is known to be usable, and reports whether too few can be.
 func (s *server) mistakes(ctx context.Context, nodes []*redis.Options, needed int, limit time.Duration) (all []*mistake, hopeless bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	all, _ = s.probeNodes(ctx, nodes, needed)
+	return all, len(all) > len(nodes)-needed
+}
+
+// probeNodes returns the mistakes that it has found, and how many nodes are usable. It stops at the needed number.
+func (s *server) probeNodes(ctx context.Context, nodes []*redis.Options, needed int) (all []*mistake, good int) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan error, len(nodes))
 	for _, node := range nodes {
 		go func() { results <- s.probeNode(ctx, node) }()
 	}
-	for left, good := len(nodes), 0; left > 0 && good < needed; left-- {
+	for left := len(nodes); left > 0 && good < needed; left-- {
 		err := <-results
 		if m, wrong := errors.AsType[*mistake](err); wrong {
 			all = append(all, m)
@@ -71,7 +92,7 @@ func (s *server) mistakes(ctx context.Context, nodes []*redis.Options, needed in
 			good++
 		}
 	}
-	return all, len(all) > len(nodes)-needed
+	return all, good
 }
 
 // probeNode returns nil if the node can be used, a *mistake, or another error if that is not known when ctx ends.

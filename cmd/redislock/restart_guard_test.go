@@ -3,13 +3,18 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
@@ -36,6 +41,74 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	require.Equal(t, "ran\n", s.output(t, 0, "try", "--restart-guard", "5s", "--ttl", "5s", "key", "echo", "ran"), "a try waits out the pause")
 	says(t, findings(t, s, 0)["restart guard"], good, "no restart, flush or failover for")
 	s.output(t, codeUsage, "run", "--restart-guard", "1s", "key", "true") // below the TTL
+}
+
+// pausedFor returns a quorum's refusal in the pause.
+func pausedFor(left time.Duration) error {
+	return &redislock.Error{Op: "acquire", Key: "key", Err: &errs.Pause{Message: "no vote", Left: left}}
+}
+
+func TestAWaitOutlastsAQuorumsPauseWithinItsLimit(t *testing.T) {
+	t.Parallel()
+	const pause, ms = 14500 * time.Millisecond, time.Millisecond
+	for name, row := range map[string]struct {
+		wait, longer time.Duration // the node in the refusal may have longer to go than the others
+		end          time.Duration
+	}{
+		"no limit":             {end: pause},
+		"just above the pause": {wait: pause + ms, end: pause},
+		"just below the pause": {wait: pause - ms, end: pause - ms},
+		"others vote sooner":   {wait: 20 * time.Second, longer: time.Minute, end: 15 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				began, warnings := time.Now(), 0
+				c := &claim{wait: row.wait}
+				_, err := c.await(t.Context(), func(error) { warnings++ }, func(_ context.Context, c *claim) (*redislock.Lock, error) {
+					require.InDelta(t, max(row.wait-time.Since(began), 0), c.wait, float64(ms), "the pause counts as waiting")
+					if left := pause - time.Since(began); left > 0 {
+						return nil, pausedFor(left + row.longer)
+					}
+					return nil, nil
+				})
+				require.Equal(t, row.end, time.Since(began))
+				require.Equal(t, row.end < pause, err != nil, err)
+				require.Equal(t, 1, warnings)
+			})
+		})
+	}
+}
+
+func TestJobsWaitOutThePauseOnAQuorumAndACluster(t *testing.T) {
+	t.Parallel()
+	for name, servers := range map[string]func(*testing.T) string{
+		"quorum": func(t *testing.T) string {
+			return fmt.Sprint("--quorum -u ", redistest.Start(t).Addr, " -u ", redistest.Start(t).Addr, " -u ", redistest.Start(t).Addr)
+		},
+		"cluster": func(t *testing.T) string { return "--cluster -u " + redistest.StartCluster(t, 3, 0).Addrs()[0] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			flags := servers(t)
+			start := func(line string) *process {
+				return nowhere(t).script(t, "exec $REDISLOCK "+flags+" "+line+" echo ran 2>&1")
+			}
+			var jobs []*process
+			for _, line := range []string{"run a", "run --wait 1h b", "lead c"} {
+				jobs = append(jobs, start(line+" --restart-guard 8s --ttl 8s"))
+			}
+			for _, p := range jobs {
+				require.Equal(t, "ran", awaitLine(p, "ran"))
+				p.output(0)
+			}
+			require.Regexp(t, "no vote before|held back", start("run -q -E 0 --wait 3s --restart-guard 1h d").output(codeNotAcquired))
+
+			stopped := start("run --restart-guard 1h e")
+			require.Contains(t, stopped.line(), "restart guard")
+			stopped.signal(syscall.SIGTERM)
+			require.Contains(t, stopped.output(codeSignal+int(syscall.SIGTERM)), "ended by signal")
+		})
+	}
 }
 
 func TestRefusedRestartGuardBeginsNoPause(t *testing.T) {

@@ -33,6 +33,8 @@ func dialAfter(delays map[string]time.Duration) dialFunc {
 				var reply any = []any{}
 				if args[0] == "hello" {
 					reply = unknown("hello")
+				} else if args[0] == "ping" {
+					reply = "PONG"
 				}
 				_, _ = io.WriteString(node, resp(reply))
 			}

@@ -41,6 +41,22 @@ func (w *waiting) Observe(e redislock.Event) {
 	}
 }
 
+// reach returns the outcome of a request for the key, or nil if the call waits behind a holder or Redis is merely slow.
+func (w *waiting) reach(ctx context.Context, m *redislock.LockManager) error {
+	if w.waits.Load() {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	slow := make(chan bool, 1)
+	go func() { slow <- w.app.server.isSlow(ctx) }()
+	_, err := m.Inspect(ctx, w.key)
+	if err == nil || <-slow || w.waits.Load() {
+		return nil
+	}
+	return err
+}
+
 // follow returns the context for the wait, and a function to call when the job is over.
 func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (context.Context, func()) {
 	ctx, stop := context.WithCancelCause(parent)
