@@ -6,21 +6,17 @@
 // storage can. Every exclusive lock has a fencing token, [redislock.Lock.Token], that is higher than that of every
 // earlier holder. The storage remembers the highest token it has seen and refuses lower ones:
 //
-//	ctx, cancel := lock.Context(ctx) // a lost lock rolls back, so that the next holder can write
-//	defer cancel()
-//	tx, err := db.BeginTx(ctx, nil)
-//	…
-//	defer tx.Rollback()
-//	if err := fence.Check(ctx, tx, fence.PostgreSQL, lock.Key(), lock.Token()); err != nil {
-//		return err // ErrStale: unlock, and acquire the lock again
-//	}
-//	… // read, decide, write
-//	return tx.Commit()
+//	err := manager.Do(ctx, "order:42", 10*time.Second, func(ctx context.Context) error {
+//		return fence.Transact(ctx, db, fence.PostgreSQL, nil, func(ctx context.Context, tx *sql.Tx) error {
+//			… // read, decide, write
+//		})
+//	})
 //
-// [Schema] returns the statement that creates the table for Check. In every kind of storage, the check and the write
+// [Schema] returns the statement that creates the table of tokens. In every kind of storage, the check and the write
 // form one atomic step, because anything could happen between two steps:
 //
-//   - [Check] is part of a transaction in PostgreSQL, MySQL, MariaDB or SQLite. The module adapters/pgx has one for pgx.
+//   - [Transact] runs a transaction in PostgreSQL, MySQL, MariaDB or SQLite, and [Check] is part of one that you begin
+//     yourself. The module adapters/pgx has both for pgx.
 //   - [Eval] runs a script that writes to Redis.
 //   - [Guard] runs a function that changes state in a process's memory.
 //   - [Handler] serves HTTP requests that carry the token in a header, and [Transport] adds that header.

@@ -60,27 +60,19 @@ func Example() {
 	// paid true
 }
 
-// A function that Do runs pays an order, in a transaction of its own.
-func ExampleCheck() {
+// A function that Do runs pays an order, in a fenced transaction.
+func ExampleTransact() {
 	var db *sql.DB // with the table that fence.Schema(fence.PostgreSQL) creates
 	var manager *redislock.LockManager
 
-	pay := func(ctx context.Context) error {
-		tx, err := db.BeginTx(ctx, nil) // a lost lock rolls back, so that the next holder can write
-		if err != nil {
-			return err
-		}
-		defer tx.Rollback() // does nothing after Commit
-		lock := redislock.FromContext(ctx)
-		if err := fence.Check(ctx, tx, fence.PostgreSQL, lock.Key(), lock.Token()); err != nil {
-			return err // fence.ErrStale: somebody else has held the lock since
-		}
-		if _, err := tx.ExecContext(ctx, "UPDATE orders SET state = 'paid' WHERE id = 42"); err != nil {
-			return err
-		}
-		return tx.Commit()
+	pay := func(ctx context.Context, tx *sql.Tx) error {
+		_, err := tx.ExecContext(ctx, "UPDATE orders SET state = 'paid' WHERE id = 42")
+		return err
 	}
-	if err := manager.Do(context.Background(), "order:42", 10*time.Second, pay); err != nil {
+	err := manager.Do(context.Background(), "order:42", 10*time.Second, func(ctx context.Context) error {
+		return fence.Transact(ctx, db, fence.PostgreSQL, nil, pay)
+	})
+	if err != nil {
 		fmt.Println("perhaps not paid:", err) // the lock may have been lost during the commit, or after it
 	}
 }

@@ -12,7 +12,7 @@ import (
 // Dialect identifies the SQL dialect of a database.
 type Dialect int
 
-// [Check] and [Schema] support these databases.
+// [Transact], [Check] and [Schema] support these databases.
 const (
 	PostgreSQL Dialect = iota + 1
 	MySQL              // and MariaDB
@@ -27,7 +27,8 @@ func Schema(d Dialect) string { return dialects[d].schema }
 
 // Check records token as the highest token for the resource, as part of tx, or fails with [ErrStale] if the database has
 // seen a higher one. It is best to name the resource after the lock's key, [redislock.Lock.Key]. The name must be 1 to
-// 512 bytes long, may contain any bytes, and is compared byte for byte.
+// 512 bytes long, may contain any bytes, and is compared byte for byte. [Transact] calls Check for you, and also
+// ends the transaction at the right moment.
 //
 // Call Check first in every transaction of a lock's holder, even one that only reads data to base a decision on. If it
 // fails, roll back. The same token passes any number of times. Check writes, so tx must not be read-only: PostgreSQL

@@ -3,11 +3,9 @@ package pgxfence
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/fence"
 )
 
@@ -15,12 +13,12 @@ import (
 // [fence.ErrStale] if the database has seen a higher one. Call it first in the transaction, and roll back if it fails.
 //
 // Until tx ends, it blocks the next holder's check. Unlike database/sql, pgx does not roll back when a context ends:
-// the program in this module's README shows how to end tx when the lock is lost.
+// prefer [Transact], which ends its transaction when the lock is lost.
 //
 // It uses the table that fence.Schema(fence.PostgreSQL) creates, and shares it with callers of fence.Check.
 func Check(ctx context.Context, tx pgx.Tx, resource string, token int64) error {
 	if tx == nil {
-		return fmt.Errorf("pgxfence: %w: the transaction is nil", redislock.ErrInvalidArgument)
+		return invalid("the transaction is nil")
 	}
 	return fence.CheckPostgreSQL(ctx, tx.QueryRow, resource, token)
 }

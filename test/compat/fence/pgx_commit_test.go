@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/redislock/redislock/fence"
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
@@ -16,7 +17,7 @@ import (
 // A deferred trigger keeps the COMMIT waiting until the program has learned that its lock is lost. The wallets are in a
 // schema of their own, as is the table of tokens.
 func TestPgxReadmeProgramReportsAPaymentWhoseLockIsLostDuringCommit(t *testing.T) {
-	const beforeCommit = "lock := fence.LockOf(ctx)"
+	const beforeCommit = "var cents int"
 	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md",
 		beforeCommit, beforeCommit+`; context.AfterFunc(ctx, func() { log.Print("context ended") })`)
 	log, server := newPgxLog(t), redistest.Start(t)
@@ -51,7 +52,7 @@ func TestPgxReadmeProgramReportsAPaymentWhoseLockIsLostDuringCommit(t *testing.T
 }
 
 func TestPgxReadmeProgramReleasesItsLockOnSIGTERM(t *testing.T) {
-	const inTransaction = "lock := fence.LockOf(ctx)"
+	const inTransaction = "var cents int"
 	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", inTransaction, inTransaction+`; log.Print("works"); <-ctx.Done()`)
 	log, server := newPgxLog(t), redistest.Start(t)
 	run := program.Start(server.Addr, "", "DATABASE_URL="+log.pool.Config().ConnString())
@@ -73,6 +74,6 @@ func TestPgxReadmeProgramFreesItsRowWhenItsLockIsBroken(t *testing.T) {
 	locks := adaptertest.Manager(t, server.Client(nil))
 	breakLocks(t, locks, key)
 	require.NoError(t, locks.Do(patient(t), key, time.Minute, func(ctx context.Context) error {
-		return commitFenced(ctx, log.DB, func(*sql.Tx) error { return nil })
+		return fence.Transact(ctx, log.DB, fence.PostgreSQL, nil, func(context.Context, *sql.Tx) error { return nil })
 	}))
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -17,7 +15,7 @@ import (
 func transfer(ctx context.Context, locks *redislock.LockManager, db *sql.DB, from, to string, cents int) error {
 	moved := false
 	err := locks.DoAll(ctx, []string{"account:" + from, "account:" + to}, 10*time.Second, func(ctx context.Context) error {
-		err := commitFenced(ctx, db, func(tx *sql.Tx) error {
+		err := fence.Transact(ctx, db, fence.PostgreSQL, nil, func(ctx context.Context, tx *sql.Tx) error {
 			var balance int // read through tx: db is not fenced, and may have no connection left
 			err := tx.QueryRowContext(ctx, "SELECT coalesce(sum(cents), 0) FROM entries WHERE account = $1", from).Scan(&balance)
 			if err != nil {
@@ -29,38 +27,13 @@ func transfer(ctx context.Context, locks *redislock.LockManager, db *sql.DB, fro
 			_, err = tx.ExecContext(ctx, "INSERT INTO entries (account, cents) VALUES ($1, $2), ($3, $4)", from, -cents, to, cents)
 			return err
 		})
-		moved = err == nil // only after the commit
+		moved = err == nil
 		return err
 	}, redislock.WithWaitTimeout(time.Second))
 	if moved {
-		return nil // even if a lock was lost or not released
+		return nil // even if a lock was lost during the commit, or after it
 	}
 	return err
 }
 
 var errTooLittle = errors.New("insufficient funds")
-
-func commitFenced(ctx context.Context, db *sql.DB, write func(*sql.Tx) error) error {
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	keep := context.AfterFunc(ctx, cancel) // a lost lock rolls back, which frees the rows
-	defer keep()
-	tx, err := db.BeginTx(life, nil)
-	if err != nil {
-		return err
-	}
-	defer tx.Rollback()
-	tokens := fence.LockOf(ctx).Tokens()
-	for _, key := range slices.Sorted(maps.Keys(tokens)) { // a fixed order cannot deadlock
-		if err := fence.Check(ctx, tx, fence.PostgreSQL, key, tokens[key]); err != nil {
-			return err
-		}
-	}
-	if err := write(tx); err != nil {
-		return err
-	}
-	if !keep() { // from here on, nothing cancels the commit
-		return context.Cause(ctx)
-	}
-	return tx.Commit()
-}
