@@ -88,7 +88,7 @@ func run(args []string, out io.Writer) (err error) {
 	// reached shows here, too.
 	starting, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if err := manager.Do(starting, "schema", lockLease, store.prepare); err != nil && !errors.Is(err, redislock.ErrNotReleased) {
+	if err := manager.Do(starting, "schema", lockLease, store.prepare); err != nil {
 		return fmt.Errorf("prepare the database: %w", err)
 	}
 
@@ -125,7 +125,7 @@ func serve(ctx context.Context, release func(), listener net.Listener, handler h
 func connect(url string, out io.Writer) (*redis.Client, error) {
 	if url != "" {
 		options, err := redis.ParseURL(url)
-		if errors.As(err, new(*neturl.Error)) { // it quotes the URL, with its password
+		if _, malformed := errors.AsType[*neturl.Error](err); malformed { // it quotes the URL, with its password
 			return nil, errors.New("REDIS_URL: not a valid URL")
 		}
 		if err != nil {

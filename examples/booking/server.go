@@ -166,9 +166,8 @@ func (s *server) answer(endpoint func(*http.Request) (status int, body any, err 
 
 // explain tells the client what went wrong, and no more than it should know.
 func explain(err error) (status int, message string) {
-	var input *inputError
-	switch {
-	case errors.As(err, &input):
+	switch input, isInput := errors.AsType[*inputError](err); {
+	case isInput:
 		return http.StatusBadRequest, input.message
 	case errors.Is(err, errNoStudent):
 		return http.StatusNotFound, "no such student"
@@ -210,16 +209,16 @@ func readBody(r *http.Request, into any) error {
 		}
 		return badInput("the body goes on after the JSON object")
 	}
-	var wrongType *json.UnmarshalTypeError
-	var tooLarge *http.MaxBytesError
+	wrongType, isWrongType := errors.AsType[*json.UnmarshalTypeError](err)
+	tooLarge, isTooLarge := errors.AsType[*http.MaxBytesError](err)
 	switch {
 	case errors.Is(err, io.EOF):
 		return badInput("the body is empty: want a JSON object")
-	case errors.As(err, &tooLarge):
+	case isTooLarge:
 		return badInput("the body is larger than %d bytes", tooLarge.Limit)
-	case errors.As(err, &wrongType) && wrongType.Field == "":
+	case isWrongType && wrongType.Field == "":
 		return badInput("the body is a JSON %s: want an object", wrongType.Value)
-	case errors.As(err, &wrongType):
+	case isWrongType:
 		return badInput("%q is a JSON %s: want %s", wrongType.Field, wrongType.Value, wrongType.Type)
 	}
 	return badInput("the body cannot be used: %v", err)

@@ -85,7 +85,7 @@ func work(ctx context.Context, manager *redislock.LockManager, caller int) error
 func connect() (*redis.Client, string, error) {
 	if url := os.Getenv("REDIS_URL"); url != "" {
 		options, err := redis.ParseURL(url)
-		if errors.As(err, new(*neturl.Error)) { // it quotes the URL, with its password
+		if _, malformed := errors.AsType[*neturl.Error](err); malformed { // it quotes the URL, with its password
 			return nil, "", errors.New("REDIS_URL: not a valid URL")
 		}
 		if err != nil {

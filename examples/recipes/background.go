@@ -13,7 +13,7 @@ import (
 func later(ctx context.Context, locks *redislock.LockManager, order string, job func(context.Context) error) {
 	ctx = locks.Session(context.WithoutCancel(ctx))
 	go func() {
-		if err := done(locks.Do(ctx, "order:"+order, 10*time.Second, job)); err != nil {
+		if err := locks.Do(ctx, "order:"+order, 10*time.Second, job); err != nil {
 			log.Print(err)
 		}
 	}()

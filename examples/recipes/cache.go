@@ -10,6 +10,8 @@ import (
 	"github.com/redislock/redislock"
 )
 
+const loadTime = 5 * time.Second
+
 // prices are cached for a minute. Then one caller, across all instances, reloads them
 // while the others wait.
 func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Client, load func(context.Context) (string, error)) (string, error) {
@@ -24,12 +26,13 @@ func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Clie
 		},
 		func(ctx context.Context) (string, error) {
 			// The load gets a time of its own, as a request's deadline may be too short.
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), loadTime)
 			defer cancel()
 			value, err := load(ctx)
 			if err != nil {
 				return "", err
 			}
 			return value, cache.Set(ctx, entry, value, time.Minute).Err()
-		})
+		},
+		redislock.WithWaitTimeout(loadTime)) // bounds the wait for others and for Redis, not this caller's load
 }

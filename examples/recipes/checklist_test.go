@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/redislocktest"
 )
 
@@ -56,4 +58,17 @@ func TestRecipesRunUnderTheChecklistsGuard(t *testing.T) {
 		_, err = prices(ctx, locks, server.Client(), func(context.Context) (string, error) { return "1, 2, 3", nil })
 		require.NoError(t, err)
 	})
+}
+
+func TestRequestsDoNotWaitOutTheGuardsPause(t *testing.T) {
+	t.Parallel()
+	client := redistest.Start(t).Client(nil)
+	locks := adaptertest.Manager(t, client, redislock.WithRestartGuard(time.Hour))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	require.Equal(t, http.StatusServiceUnavailable, post(ctx, locks, "a", nil))
+	_, err := prices(ctx, locks, client, nil)
+	require.ErrorIs(t, err, redislock.ErrUnavailable)
+	require.NoError(t, ctx.Err(), "the request has waited until its client gave up")
 }

@@ -14,7 +14,7 @@ func nightly(ctx context.Context, locks redislock.Doer, send func(context.Contex
 	ran, err := locks.TryDo(ctx, "report", 10*time.Second, send,
 		redislock.WithAutoRenew(time.Hour),    // for as long as it takes, but no longer than that
 		redislock.WithMinHold(30*time.Second)) // the clocks of the instances differ by less
-	if done(err) != nil {
+	if err != nil {
 		slog.Error("report", "begun", ran, "err", err)
 	}
 }

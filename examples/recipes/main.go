@@ -62,36 +62,26 @@ func newLocks(client *redis.Client) (*redislock.LockManager, error) {
 func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		tenant := r.PathValue("tenant")
-		var begun, finished bool
+		finished := false
 		err := locks.Do(r.Context(), "tenant:"+tenant, 10*time.Second, func(ctx context.Context) error {
-			begun = true
 			err := job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
 			finished = err == nil && ctx.Err() == nil
 			return err
 		}, redislock.WithWaitTimeout(lockWait), redislock.WithAutoRenew(5*time.Minute))
 		switch {
-		case finished || done(err) == nil:
+		case err == nil, finished: // finished: a loss was found only after the job
 			w.WriteHeader(http.StatusNoContent)
-		case begun:
-			slog.Error("job failed", "tenant", tenant, "err", err)
-			http.Error(w, "the job has failed", http.StatusInternalServerError)
-		case errors.As(err, new(*redislock.HeldError)): // not ErrNotAcquired, which a silent Redis causes too
+		case errors.Is(err, redislock.ErrUnavailable):
+			slog.Error("no lock", "tenant", tenant, "err", err)
+			http.Error(w, "the job has not begun", http.StatusServiceUnavailable)
+		case errors.Is(err, redislock.ErrNotAcquired):
 			w.Header().Set("Retry-After", "3")
 			http.Error(w, "another job of this tenant is running", http.StatusConflict)
 		default:
-			slog.Error("no lock", "tenant", tenant, "err", err)
-			http.Error(w, "the job has not begun", http.StatusServiceUnavailable)
+			slog.Error("job failed", "tenant", tenant, "err", err)
+			http.Error(w, "the job has failed", http.StatusInternalServerError)
 		}
 	}
-}
-
-// done drops the error of work that has succeeded although its lock could not be released.
-// Nobody must repeat that work. The lock ends with its lease.
-func done(err error) error {
-	if errors.Is(err, redislock.ErrNotReleased) {
-		return nil
-	}
-	return err
 }
 
 // job stands in for the real work. It must return an error if it stops early.

@@ -60,6 +60,27 @@ func TestOutageIsNotReportedAsABusyTenant(t *testing.T) {
 	})
 }
 
+// A 503 would tell the client that the job has not begun.
+func TestOutageInAJobsOwnCallIsAFailedJob(t *testing.T) {
+	inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) {
+		require.Equal(t, http.StatusInternalServerError, post(t.Context(), locks, "a", func(ctx context.Context, _ string) error {
+			fail()
+			return orders{locks}.Ship(ctx, "42")
+		}))
+	})
+}
+
+// The manager has seen the tenant's key taken before Redis fails.
+func TestOutageAfterABusyTenantIsAnOutage(t *testing.T) {
+	inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) {
+		locks.Hold("tenant:a", time.Minute)
+		require.Equal(t, http.StatusConflict, post(t.Context(), locks, "a", nil))
+		fail()
+		time.Sleep(2 * time.Second)
+		require.Equal(t, http.StatusServiceUnavailable, post(t.Context(), locks, "a", nil))
+	})
+}
+
 // afterMove is a bank that calls a function when it has moved money.
 type afterMove struct {
 	ledger
@@ -186,7 +207,7 @@ func TestProgramFinishesItsJobWhenItIsStopped(t *testing.T) {
 	changes := []string{
 		"500 * time.Millisecond", "time.Minute", // the machine may be busy
 		`"log"`, `"log"; _ "expvar"`,
-		"begun = true", `begun = true; log.Print("begun")`,
+		"err := job(ctx, tenant)", `log.Print("begun"); err := job(ctx, tenant)`,
 	}
 	program := buildProgram(t, changes...)
 	server := redistest.Start(t)

@@ -32,7 +32,7 @@ func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, t
 		return err
 	}, redislock.WithWaitTimeout(time.Second))
 	if moved {
-		return nil // even if a lock was lost or not released, or the caller would pay again
+		return nil // even if a lock was lost, or the caller would pay again
 	}
 	return err
 }
