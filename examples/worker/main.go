@@ -41,7 +41,16 @@ func start(stop context.Context, log *slog.Logger) error {
 	}
 	log.Info("started", "pid", os.Getpid(), "redis", client.Options().Addr)
 	w := &worker{locks: locks, data: client, log: log, export: export}
-	return w.run(stop, []string{"acme", "globex", "initech"})
+	return runAlone(stop, w, []string{"acme", "globex", "initech"})
+}
+
+// runAlone runs the worker in a process that has nothing else to stop. The README shows it beside an HTTP server.
+func runAlone(stop context.Context, w *worker, tenants []string) error {
+	err := w.run(stop, tenants)
+	w.log.Info("stopping")
+	ctx, cancel := context.WithTimeout(context.Background(), stopTime)
+	defer cancel()
+	return errors.Join(err, w.locks.Shutdown(ctx))
 }
 
 // export stands in for the real work. It always finds 100 more records.
@@ -58,7 +67,7 @@ func export(ctx context.Context, tenant string, cursor int64) (int64, error) {
 func connect() (*redis.Client, error) {
 	if url := os.Getenv("REDIS_URL"); url != "" {
 		options, err := redis.ParseURL(url)
-		if errors.As(err, new(*neturl.Error)) { // it quotes the URL, with its password
+		if _, malformed := errors.AsType[*neturl.Error](err); malformed { // it quotes the URL, with its password
 			return nil, errors.New("REDIS_URL: not a valid URL")
 		}
 		if err != nil {

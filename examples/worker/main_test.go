@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"strconv"
 	"testing"
@@ -9,6 +10,10 @@ import (
 
 	"github.com/alicebob/miniredis/v2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/testsupport/adaptertest"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestProgramExportsOnAnEmbeddedRedis(t *testing.T) {
@@ -39,4 +44,21 @@ func TestWrongPasswordEndsTheProgram(t *testing.T) {
 func TestMalformedURLIsNotPrinted(t *testing.T) {
 	t.Setenv("REDIS_URL", "redis://:hunter2/@redis.test")
 	require.EqualError(t, start(t.Context(), slog.Default()), "REDIS_URL: not a valid URL")
+}
+
+func TestWorkerIsQuietInTheGuardsPause(t *testing.T) {
+	client := redistest.Start(t).Client(nil)
+	locks := adaptertest.Manager(t, client, redislock.WithRestartGuard(time.Hour))
+	require.Eventually(t, func() bool {
+		_, err := locks.TryLock(t.Context(), "first", ttl)
+		_, paused := errors.AsType[*redislock.PauseError](err)
+		return paused
+	}, time.Minute, 10*time.Millisecond)
+
+	var log transcript
+	w := &worker{locks: locks, data: client, log: log.logger()}
+	stop, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+	defer cancel()
+	require.NoError(t, w.serve(stop, t.Context(), "a"))
+	require.Zero(t, log.count("restart"), "the worker repeats what the manager has logged")
 }

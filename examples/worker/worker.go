@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -18,6 +17,9 @@ const (
 	maxHold        = 10 * time.Minute // renewal ends then, so that a stuck instance does not keep them for ever
 	batchesPerTurn = 10               // few enough to fit into maxHold, with their waits for a permit
 	exportsAtOnce  = 2                // across all tenants and instances
+
+	finishTime = 20 * time.Second           // after a stop, batches have so long until they are cancelled
+	stopTime   = finishTime + 5*time.Second // for the manager's Shutdown, which also waits for cancelled batches
 )
 
 // A worker exports the records of each tenant in order. Any number of instances may run.
@@ -31,44 +33,27 @@ type worker struct {
 	export func(ctx context.Context, tenant string, cursor int64) (int64, error)
 }
 
-// run serves the tenants until stop ends, or until an error that no retry can cure. Then it shuts the manager down.
-func (w *worker) run(stop context.Context, tenants []string) (err error) {
+// run serves the tenants until stop ends, or until an error that no retry can cure. Batches that have begun go on after
+// run has returned. Call the manager's Shutdown next, which waits for them.
+func (w *worker) run(stop context.Context, tenants []string) error {
 	stop, stopAll := context.WithCancel(stop)
 	defer stopAll()
 	work, cancelWork := context.WithCancel(context.WithoutCancel(stop)) // batches outlive the signal
-	defer cancelWork()
-	failed := make(chan error, len(tenants))
-	var running sync.WaitGroup
+	defer time.AfterFunc(finishTime, cancelWork)
+	ended := make(chan error, len(tenants))
 	for _, tenant := range tenants {
-		running.Go(func() {
-			if err := w.serve(stop, work, tenant); err != nil {
-				failed <- err
-			}
-		})
+		go func() { ended <- w.serve(stop, work, tenant) }()
 	}
 	select {
 	case <-stop.Done():
-	case err = <-failed:
-		stopAll()
+		return nil
+	case err := <-ended:
+		return err
 	}
-
-	// 1. Let the batches finish, and 2. cancel those that take too long. This comes before Shutdown, which refuses all
-	// new calls: also that of a holder for its permit.
-	w.log.Info("stopping")
-	go func() { running.Wait(); cancelWork() }()
-	select {
-	case <-work.Done():
-	case <-time.After(20 * time.Second):
-		cancelWork()
-	}
-
-	// 3. Wait for the releases. A cancelled batch keeps its lock, renewed, until it has returned.
-	release, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	return errors.Join(err, w.locks.Shutdown(release))
 }
 
-// serve takes turns at a tenant, whenever no other instance has it.
+// serve takes turns at a tenant, whenever no other instance has it. It polls with TryDo instead of queueing with Do: it
+// has to look for new records from time to time anyway, and a tenant's holder already does what a waiter would do.
 func (w *worker) serve(stop, work context.Context, tenant string) error {
 	for stop.Err() == nil {
 		ran, err := w.locks.TryDo(work, "tenant:"+tenant, ttl, func(ctx context.Context) error { // ctx ends if the lock is lost
@@ -81,11 +66,15 @@ func (w *worker) serve(stop, work context.Context, tenant string) error {
 		}, redislock.WithAutoRenew(maxHold))
 
 		pause := time.Second
-		switch {
-		case done(err) == nil: // the turn is over, or another instance has the tenant
+		switch guard, paused := errors.AsType[*redislock.PauseError](err); {
+		case err == nil: // the turn is over, or another instance has the tenant
+		case paused: // Redis has restarted, which the manager logs
+			pause = max(pause, guard.RetryAfter())
 		case errors.Is(err, redislock.ErrUnavailable):
 			w.log.Warn("Redis is unavailable", "tenant", tenant, "err", err)
 			pause = 5 * time.Second
+		case errors.Is(err, redislock.ErrClosed): // by Shutdown
+			return err
 		case ran, errors.Is(err, redislock.ErrNotAcquired):
 			// Also after ErrLost and fence.ErrStale: the next turn has a new token, and reads the cursor again.
 			w.log.Warn("turn failed", "tenant", tenant, "err", err)
@@ -121,7 +110,7 @@ func (w *worker) batch(stop, ctx context.Context, tenant string) (exported bool,
 		w.log.Info("exported", "tenant", tenant, "cursor", to)
 		return nil
 	}, redislock.WithAutoRenew(maxHold))
-	return exported, done(err)
+	return exported, err
 }
 
 // onCursor runs a script on the tenant's cursor, or fails with fence.ErrStale if a later holder has run one. Reads are
@@ -129,12 +118,4 @@ func (w *worker) batch(stop, ctx context.Context, tenant string) (exported bool,
 func (w *worker) onCursor(ctx context.Context, script string, args ...any) (any, error) {
 	lock := fence.LockOf(ctx) // the tenant's lock: a permit's token cannot fence
 	return fence.Eval(ctx, w.data, lock.Key(), lock.Token(), script, []string{"{" + lock.Key() + "}:cursor"}, args...)
-}
-
-// done drops the error of work that has succeeded although its release has failed. The lock ends with its lease.
-func done(err error) error {
-	if errors.Is(err, redislock.ErrNotReleased) {
-		return nil
-	}
-	return err
 }

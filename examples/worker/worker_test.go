@@ -75,7 +75,7 @@ func (s *site) start(locks *redislock.LockManager, export exporter, tenants ...s
 	w := &worker{locks: locks, data: s.Client(), log: s.log.logger(), export: export}
 	ctx, cancel := context.WithCancel(s.t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- w.run(ctx, tenants) }()
+	go func() { ended <- runAlone(ctx, w, tenants) }()
 	return func() error { cancel(); return <-ended }
 }
 
@@ -185,6 +185,7 @@ func TestStopFinishesTheBatchesThatHaveBegun(t *testing.T) {
 		require.NoError(t, stop())
 		require.InDelta(t, 4, time.Since(signalled).Seconds(), 0.5)
 		require.ElementsMatch(t, []int64{1, 1, 0}, []int64{s.cursor("a"), s.cursor("b"), s.cursor("c")})
+		require.Zero(t, s.log.count("WARN"))
 		for _, tenant := range []string{"a", "b", "c"} {
 			s.Hold("tenant:"+tenant, time.Second) // fails the test unless the key is free
 		}
