@@ -31,8 +31,7 @@ func readPause(ctx context.Context, m *redislock.LockManager) (time.Time, error)
 
 // noteRefusal records the end of the pause, if that is why a call has failed. The caller holds p.mu.
 func (p *Page) noteRefusal(e redislock.Event) {
-	var pause interface{ RetryAfter() time.Duration }
-	if errors.As(e.Err, &pause) {
+	if pause, ok := errors.AsType[*redislock.PauseError](e.Err); ok {
 		p.refusedUntil = later(p.refusedUntil, e.At.Add(pause.RetryAfter()))
 	}
 }

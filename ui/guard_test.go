@@ -33,7 +33,7 @@ func TestPauseIsShownWithoutAnyCall(t *testing.T) {
 func TestPauseIsKnownFromARefusedTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page, _ := observed(t)
-		page.Observe(redislock.Event{Kind: redislock.EventFailed, At: time.Now(), Err: &redislock.Error{Err: errs.Paused("paused", time.Minute)}})
+		page.Observe(redislock.Event{Kind: redislock.EventFailed, At: time.Now(), Err: &redislock.Error{Err: &errs.Pause{Message: "paused", Left: time.Minute}}})
 		time.Sleep(20 * time.Second)
 		b := openPage(t, page, "")
 		synctest.Wait()

@@ -64,11 +64,16 @@ var index = template.Must(template.ParseFS(static, "index.html"))
 
 func (p *Page) serveIndex(w http.ResponseWriter) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	fields := struct{ Title, Pattern string }{Title: p.title}
-	if p.pattern != "*" {
-		fields.Pattern = survey.Display(p.pattern)
-	}
+	fields := struct{ Title, Pattern string }{p.title, p.shownPattern()}
 	_ = index.Execute(w, fields) // fails only if the client is gone
+}
+
+// shownPattern returns the pattern in the form of survey.Display, or "" if all keys match.
+func (p *Page) shownPattern() string {
+	if p.pattern == "*" {
+		return ""
+	}
+	return survey.Display(p.pattern)
 }
 
 // serveJSON writes all locks that match the query, without a limit, as an array with one object per line of text. If
@@ -92,7 +97,7 @@ func (p *Page) serveJSON(w http.ResponseWriter, r *http.Request) {
 	case wanted.key != "":
 		info, err := p.inspect(r.Context(), wanted.key)
 		failure = err
-		all = append(all, stateOf(info, g))
+		all = append(all, p.stateOf(info, g))
 	case failure == nil:
 		failure = reading.Err
 		for _, l := range p.found(wanted, reading) {

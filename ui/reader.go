@@ -14,7 +14,7 @@ import (
 const (
 	// Redis is read every second while there are viewers. minPause is a little shorter, because each viewer has its own
 	// ticker. Readings may take up 1/readingShare of the time, a fifth, so readings that keep Redis busy for long
-	// happen less often. A single slow reading does not count, nor does one that has read nothing.
+	// happen less often. A single slow reading does not count, nor does the wait for a dead server.
 	minPause     = 900 * time.Millisecond
 	readingShare = 5
 
@@ -27,14 +27,15 @@ type reader struct {
 	survey  *survey.Survey // owned by the reading goroutine
 	reading bool
 	due     time.Time       // when the next reading may begin
-	took    time.Duration   // duration of the newest reading that has read something
+	busy    time.Duration   // for how long the newest reading that has read something kept Redis busy
 	ended   time.Time       // when the newest reading ended, whatever its outcome
 	latest  *survey.Reading // nil if no reading is worth showing
 	graph   *survey.Graph   // read along with latest
 	failure error           // why there is no newer reading
 	changed chan struct{}   // closed and replaced after each reading
 
-	pausedUntil time.Time // see readPause
+	pausedUntil  time.Time // see readPause
+	pauseUnknown bool      // there may be a pause that pausedUntil does not tell of
 }
 
 // latest returns the newest reading (or nil), a channel that is closed on the next update, and the error that prevented
@@ -97,7 +98,7 @@ func (p *Page) read(idle bool) {
 		var pause sync.WaitGroup // alongside, so that a Redis that hangs is waited for only once
 		pause.Go(func() { pausedUntil, pauseErr = readPause(ctx, m) })
 		r = p.reader.survey.Read(ctx, m, p.pattern)
-		if len(r.Locks) == 0 {
+		if r.Outage {
 			err = r.Err
 		}
 		g = survey.ReadGraph(ctx, m, r, p.chosen())
@@ -114,14 +115,16 @@ func (p *Page) read(idle bool) {
 		before = now
 	}
 	p.reader.ended = now
+	p.reader.pauseUnknown = m != nil && !m.SeesGuardPause() || err == nil && pauseErr != nil
 	if pauseErr == nil {
 		p.reader.pausedUntil = pausedUntil
 	}
 	if err == nil {
 		took := now.Sub(began)
+		r.Busy += took - r.Took
 		r.At, r.Took = now, took // with the graph: browsers tell from these when the next reading is due
-		p.reader.due = later(p.reader.due, now.Add((readingShare-1)*min(took, p.reader.took)))
-		p.reader.took = took
+		p.reader.due = later(p.reader.due, now.Add((readingShare-1)*min(r.Busy, p.reader.busy)))
+		p.reader.busy = r.Busy
 		p.reader.latest, p.reader.graph = r, g
 		p.refusedUntil = later(p.refusedUntil, heldBackUntil(r))
 		if idle { // the previous reading is too old to give a rate
@@ -129,7 +132,9 @@ func (p *Page) read(idle bool) {
 		}
 		for t := now; !t.Before(before); t = t.Add(-slotTime) { // includes slots that had no reading
 			s := p.history.at(t)
-			s.Waiting = atLeast(s.Waiting, r.Waiting)
+			if r.Waiting > 0 || !r.WaitingUnknown {
+				s.Waiting = atLeast(s.Waiting, r.Waiting)
+			}
 			if rate := handoverRate(r); rate != nil {
 				s.Handovers = atLeast(s.Handovers, *rate)
 			}
@@ -139,9 +144,10 @@ func (p *Page) read(idle bool) {
 	p.reader.changed = make(chan struct{})
 }
 
-// handoverRate returns the handovers per second since the previous reading, or nil if there was none.
+// handoverRate returns the handovers per second since the previous reading, or nil if that is not known: there was no
+// such reading, or no waiter can be seen.
 func handoverRate(r *survey.Reading) *float64 {
-	if r.Since <= 0 {
+	if r.Since <= 0 || r.WaitingUnknown && r.Waiting+r.Handovers == 0 {
 		return nil
 	}
 	rate := float64(r.Handovers) / r.Since.Seconds()
@@ -168,6 +174,12 @@ func (p *Page) manager() (*redislock.LockManager, error) {
 		return nil, errors.New("the page has no open lock manager: pass it to one with redislock.WithObserver")
 	}
 	return p.managers[0], nil
+}
+
+// seesWaiters reports whether the page's manager can count the callers that wait.
+func (p *Page) seesWaiters() bool {
+	m, err := p.manager()
+	return err == nil && m.SeesWaiters()
 }
 
 // A look is the state of one key. Callers that ask within the same second share it.

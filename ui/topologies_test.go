@@ -2,6 +2,7 @@ package redislockui_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/redislock/redislock/internal/testsupport/adaptertest"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	redislockui "github.com/redislock/redislock/ui"
+	"github.com/redislock/redislock/ui/survey"
 )
 
 // The tests in this file run on real servers.
@@ -61,21 +63,22 @@ func TestLocksAndPauseOfACluster(t *testing.T) {
 	require.Equal(t, "billing", v.Key.Holders[0].Owner)
 	require.Equal(t, "shipping", v.Key.Queue[0].Owner)
 	require.Nil(t, v.Guard)
+	require.True(t, v.PauseUnknown)
 
 	// The first use of the guard begins a pause. A try tells the page of its own process, and a waiter tells all pages.
 	guard := redislock.WithRestartGuard(time.Hour)
 	own, cron := watch(t, another, "", guard)
 	_, err := cron.TryLock(t.Context(), "invoices", time.Minute)
-	require.ErrorIs(t, err, redislock.ErrNotAcquired)
+	require.ErrorIs(t, err, redislock.ErrUnavailable)
 	requirePause(t, own.await(guarded))
 	cron.Lock(t.Context(), "invoices", time.Minute)
 	requirePause(t, b.await(guarded))
 }
 
-func TestLocksAndPauseOfAQuorum(t *testing.T) {
-	t.Parallel()
+// startQuorum returns three nodes, and a function that returns a new manager for them.
+func startQuorum(t *testing.T) ([]*redistest.Server, func(...redislock.Option) *redislock.LockManager) {
 	servers := []*redistest.Server{redistest.Start(t), redistest.Start(t), redistest.Start(t)}
-	another := func(opts ...redislock.Option) *redislock.LockManager {
+	return servers, func(opts ...redislock.Option) *redislock.LockManager {
 		var clients []redis.UniversalClient
 		for _, server := range servers {
 			clients = append(clients, server.Client(nil))
@@ -85,6 +88,11 @@ func TestLocksAndPauseOfAQuorum(t *testing.T) {
 		t.Cleanup(func() { m.Close() })
 		return m
 	}
+}
+
+func TestLocksAndPauseOfAQuorum(t *testing.T) {
+	t.Parallel()
+	_, another := startQuorum(t)
 	billing := another(redislock.WithOwner("billing"))
 	for i := range 3 {
 		_, err := billing.Acquire(t.Context(), fmt.Sprint("order:", i), time.Hour)
@@ -108,4 +116,71 @@ func requirePause(t *testing.T, v view) {
 	t.Helper()
 	require.InDelta(t, time.Hour.Seconds(), v.Guard.Left, (5 * time.Minute).Seconds())
 	require.False(t, v.Guard.AllKeys)
+	require.False(t, v.PauseUnknown)
+}
+
+func TestJSONOfAQuorumWithADeadNode(t *testing.T) {
+	t.Parallel()
+	servers, another := startQuorum(t)
+	servers[0].Kill()
+	page, err := redislockui.New()
+	require.NoError(t, err)
+	t.Cleanup(page.Close)
+	_, err = another(redislock.WithObserver(page)).Acquire(t.Context(), "order:42", time.Hour)
+	require.NoError(t, err)
+	for _, query := range []string{"", "?key=order:42", "?key=free"} {
+		answer := get(page, "/locks.json"+query)
+		require.Equal(t, http.StatusOK, answer.Code, answer.Body)
+		require.Regexp(t, `"waiting":0,.*"waiting_unknown":true`, answer.Body.String())
+	}
+}
+
+func TestPageFollowsASentinelFailover(t *testing.T) {
+	t.Parallel()
+	sentinels := redistest.StartSentinels(t, 1, 3)
+	another := func(opts ...redislock.Option) *redislock.LockManager {
+		return adaptertest.Manager(t, sentinels.Client(nil), opts...)
+	}
+	billing := another(redislock.WithOwner("billing"))
+	first, err := billing.Acquire(t.Context(), "order:42", time.Hour)
+	require.NoError(t, err)
+	waiter := another(redislock.WithOwner("shipping")).Lock(t.Context(), "order:42", time.Hour)
+	b, _ := watch(t, another, "key=order:42")
+	b.await(func(v view) bool { return v.Waiting == 1 && len(v.Key.Queue) == 1 })
+	replica := sentinels.Node(sentinels.Replicas[0])
+	require.Eventually(t, func() bool { return replica.Get(t.Context(), "order:42").Val() == first.Value() }, time.Minute, 10*time.Millisecond)
+
+	sentinels.Master.Kill()
+	v := b.await(func(v view) bool { return v.Failure == "" && v.Key.Failure == "" && v.Waiting == 1 })
+	require.Equal(t, "billing", v.Rows[0].Holders[0].Owner)
+	require.False(t, v.WaitingUnknown)
+
+	// Only the new master knows of this handover.
+	require.NoError(t, first.Unlock())
+	require.NoError(t, waiter.Wait().Err)
+	b.await(func(v view) bool {
+		return v.Waiting == 0 && len(v.Key.Holders) == 1 && v.Key.Holders[0].Owner == "shipping" && v.Rows[0].Holders[0].Owner == "shipping"
+	})
+	b.await(func(v view) bool { return v.Failure+v.Missing+v.Away == "" && !v.PauseUnknown })
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, v := range b.views {
+		require.False(t, v.At > 0 && v.Locks == 0, "the key was taken throughout: %+v", v)
+		require.False(t, v.Key.Free, "the key was taken throughout: %+v", v)
+	}
+}
+
+// A reading waits at least a second for the node. If that counted as load, the page would rest four times as long.
+func TestWaitForAHangingNodeIsNoLoad(t *testing.T) {
+	t.Parallel()
+	servers, another := startQuorum(t)
+	m := another()
+	var s survey.Survey
+	healthy := s.Read(t.Context(), m, "*")
+	require.NoError(t, healthy.Away)
+	servers[1].Freeze()
+	r := s.Read(t.Context(), m, "*")
+	require.ErrorIs(t, r.Away, redislock.ErrUnavailable)
+	require.NoError(t, r.Err)
+	require.Equal(t, healthy.Took, r.Busy)
 }

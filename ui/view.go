@@ -108,6 +108,11 @@ type view struct {
 	Own        *own           `json:"own,omitempty"`
 	Mishaps    []mishap       `json:"mishaps,omitempty"` // the newest first
 	CanBreak   bool           `json:"can_break"`
+
+	Away           string `json:"nodes_away,omitempty"`      // see survey.Gaps.Away
+	WaitingUnknown bool   `json:"waiting_unknown,omitempty"` // Waiting and Contended are only lower bounds
+	PauseUnknown   bool   `json:"pause_unknown,omitempty"`   // there may be a pause, although Guard is nil
+	Pattern        string `json:"pattern,omitempty"`         // a page that stays open outlives its server's options
 }
 
 // A detail is the state of the key that a viewer has chosen.
@@ -120,7 +125,7 @@ type detail struct {
 }
 
 func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure error) *view {
-	v := &view{Own: p.ownNow(), CanBreak: p.token != ""}
+	v := &view{Own: p.ownNow(), CanBreak: p.token != "", Pattern: p.shownPattern()}
 	g := p.graph()
 	if failure != nil {
 		v.Failure = messageOf(failure)
@@ -128,7 +133,10 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	if r != nil {
 		v.At, v.Took = r.At.UnixMilli(), r.Took.Seconds()
 		v.Locks, v.Waiting, v.Contended = len(r.Locks), r.Waiting, r.Contended
-		v.Handovers = handoverRate(r)
+		v.Handovers, v.WaitingUnknown = handoverRate(r), r.WaitingUnknown
+		if r.Away != nil {
+			v.Away = messageOf(r.Away)
+		}
 		if r.Err != nil {
 			v.Missing = messageOf(r.Err)
 		}
@@ -148,6 +156,8 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	switch {
 	case w.key != "":
 		v.Key = p.detailOf(ctx, w.key, g)
+	case w.display != "" && failure != nil:
+		v.Key = &detail{State: survey.State{Key: w.display}, Failure: v.Failure}
 	case w.display != "" && r != nil:
 		v.Key = &detail{State: survey.State{Key: w.display}, Failure: errNotListed.Error(), Unlisted: true}
 	}
@@ -156,6 +166,7 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	now := time.Now() // only here, as the chosen key may have taken seconds
 	v.Now, v.Plots = now.UnixMilli(), p.history.plots(now, v.Own != nil)
 	v.Guard = p.pauseAt(now)
+	v.PauseUnknown = v.Guard == nil && p.reader.pauseUnknown
 	v.Mishaps = slices.Clone(p.mishaps)
 	slices.Reverse(v.Mishaps)
 	return v
@@ -167,17 +178,19 @@ func (p *Page) detailOf(ctx context.Context, key string, g *survey.Graph) *detai
 	if err != nil {
 		info, d.Failure = redislock.Info{Key: key}, messageOf(err)
 	}
-	d.State = forDisplay(stateOf(info, g))
+	d.State = forDisplay(p.stateOf(info, g))
 	d.Chain, d.Circle = chainFrom(g, info.Key)
 	return d
 }
 
 // stateOf converts info to a State, and adds what the last reading knows of the holder, if it has the same one.
-func stateOf(info redislock.Info, g *survey.Graph) survey.State {
+func (p *Page) stateOf(info redislock.Info, g *survey.Graph) survey.State {
 	l := g.Lock(info.Key)
 	if l == nil || len(info.Holders) == 0 ||
 		!slices.ContainsFunc(l.Holders, func(h redislock.Party) bool { return h.ID == info.Holders[0].ID }) {
-		return survey.StateOf(info)
+		s := survey.StateOf(info)
+		s.WaitingUnknown = !p.seesWaiters()
+		return s
 	}
 	now := *l
 	now.Info, now.For = info, max(0, l.For+info.At.Sub(l.At))

@@ -25,6 +25,10 @@ type view struct {
 	Failure        string
 	Locks, Waiting int
 	Found          int
+	Missing        string
+	Away           string `json:"nodes_away"`
+	WaitingUnknown bool   `json:"waiting_unknown"`
+	PauseUnknown   bool   `json:"pause_unknown"`
 	Rows           []survey.State
 	Deadlocks      []string `json:"possible_deadlocks"`
 	Longest        *survey.State

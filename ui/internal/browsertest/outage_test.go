@@ -3,11 +3,16 @@ package browsertest
 import (
 	"fmt"
 	"net/http"
+	"net/url"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/ui/survey"
 )
 
 // forgetReading is how long the server keeps a reading that nobody has looked at, with a margin.
@@ -74,6 +79,32 @@ func (s *scene) awaitNoReading() {
 		}
 		require.True(s.t, time.Now().Before(deadline), "the server keeps its reading")
 	}
+}
+
+func TestShortenedKeyCannotBeReadInAnOutage(t *testing.T) {
+	s := newScene(t)
+	s.redis.Kill()
+	s.do(chromedp.Navigate(s.url + "?key_display=" + url.QueryEscape(survey.Display(strings.Repeat("k", 1000)))))
+	s.shows(chosen, "This lock cannot be read")
+	s.noComplaints()
+}
+
+// The browser's clock is put forward.
+func TestPauseRunsOutWithoutTheServer(t *testing.T) {
+	s := newScene(t)
+	_, err := s.process("cron", redislock.WithRestartGuard(time.Hour)).TryLock(t.Context(), "invoices", time.Minute)
+	require.ErrorIs(t, err, redislock.ErrUnavailable)
+	site := serve(t, s.page)
+	s.do(chromedp.Navigate(site.URL))
+	s.shows(guard, `for another (1h0m|5\dm)`)
+	site.leave()
+	s.shows(state, "connection lost")
+	const halfAnHourPasses = `(now => Date.now = () => now() + 30 * 60000)(Date.now), ""`
+	s.text(halfAnHourPasses)
+	s.shows(guard, `for another (30m0s|2\dm)`)
+	s.text(halfAnHourPasses)
+	s.until("!" + guard)
+	s.noComplaints()
 }
 
 func TestOpenLockIsStaleWithoutTheServer(t *testing.T) {

@@ -23,13 +23,26 @@ type scene struct {
 	*tab
 	page      *redislockui.Page
 	url       string
-	redis     *redistest.Server
+	redis     *redistest.Server // nil in a quorum or a cluster
+	connect   connector
 	processes map[string]*redislock.LockManager
 }
 
+// A connector returns the manager of another process.
+type connector func(...redislock.Option) (*redislock.LockManager, error)
+
 // newScene takes the options of the manager that has the page.
 func newScene(t *testing.T, opts ...redislock.Option) *scene {
-	s := &scene{redis: redistest.Start(t), processes: make(map[string]*redislock.LockManager), tab: openTab(t)}
+	redis := redistest.Start(t)
+	s := newSceneOn(t, func(opts ...redislock.Option) (*redislock.LockManager, error) {
+		return redislock.NewLockManager(redis.Client(nil), opts...)
+	}, opts...)
+	s.redis = redis
+	return s
+}
+
+func newSceneOn(t *testing.T, connect connector, opts ...redislock.Option) *scene {
+	s := &scene{connect: connect, processes: make(map[string]*redislock.LockManager), tab: openTab(t)}
 	page, err := redislockui.New(redislockui.WithTitle("orders, production"), redislockui.WithBreak(token))
 	require.NoError(t, err)
 	s.process("page", append(opts, redislock.WithObserver(page))...)
@@ -40,7 +53,7 @@ func newScene(t *testing.T, opts ...redislock.Option) *scene {
 
 func (s *scene) process(name string, opts ...redislock.Option) *redislock.LockManager {
 	if s.processes[name] == nil {
-		m, err := redislock.NewLockManager(s.redis.Client(nil), append(opts, redislock.WithOwner(name))...)
+		m, err := s.connect(append(opts, redislock.WithOwner(name))...)
 		require.NoError(s.t, err)
 		s.t.Cleanup(func() { m.Close() })
 		s.processes[name] = m
@@ -147,6 +160,7 @@ func TestEachStateOfAKeyInABrowser(t *testing.T) {
 	s.shows(rowOf("order:42"), `deadlock\?.*exclusive\d`)
 	s.shows(rowOf("account:7"), `deadlock\?.*exclusive\d`)
 	require.Equal(t, "2", s.text(`String(document.querySelectorAll(".holder .mark").length)`))
+	s.until("!" + unseenPause)
 
 	for _, c := range []struct{ key, want string }{
 		{"catalog", `Held by readers, the oldest for \d.*1 waiting.*importer.*writer`},

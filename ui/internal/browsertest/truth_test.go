@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,15 +131,16 @@ func TestListSaysThatItEnds(t *testing.T) {
 	require.Contains(t, s.text(`document.querySelector("#list").innerText.slice(-200)`), "the first 1,000 of 1,005")
 }
 
-func TestFocusGoesToTheNewRowsWhenNoMoreCanBeShown(t *testing.T) {
+func TestShowMoreGivesTheFocusToTheNewRows(t *testing.T) {
 	s := newScene(t)
-	s.holdMany(150)
+	s.holdMany(450)
 	s.do(chromedp.Navigate(s.url + "?sort=key"))
 	s.until(rowOf("order:0099"))
-	s.text(`document.querySelector("#more").focus(), ""`)
-	s.do(chromedp.KeyEvent(kb.Enter))
-	s.until(rowOf("order:0149"))
-	s.until(`document.activeElement.textContent === "order:0100" && ` + inView("document.activeElement"))
+	for _, first := range []string{"order:0100", "order:0400"} { // the second press is the last
+		s.text(`document.querySelector("#more").focus(), ""`)
+		s.do(chromedp.KeyEvent(kb.Enter))
+		s.until(fmt.Sprintf(`document.activeElement.textContent === %q && %s`, first, inView("document.activeElement")))
+	}
 }
 
 func TestListOfLossesSaysThatItEndsAndOpensAtItsBeginning(t *testing.T) {
@@ -172,6 +174,49 @@ func TestPatternIsShownAsText(t *testing.T) {
 	require.Contains(t, s.text("document.body.innerText"), "only locks that match "+hostile+"*")
 	s.accessible()
 	s.noComplaints()
+}
+
+func TestOpenPageFollowsThePatternOfARestartedServer(t *testing.T) {
+	s := newScene(t)
+	narrow, err := redislockui.New(redislockui.WithPattern("order:*"))
+	require.NoError(t, err)
+	s.process("another page", redislock.WithObserver(narrow))
+	var serving atomic.Pointer[redislockui.Page]
+	serving.Store(narrow)
+	site := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serving.Load().ServeHTTP(w, r) }))
+	s.do(chromedp.Navigate(site.URL))
+	s.shows(none, `^No lock matches order:\*`)
+
+	serving.Store(s.page)
+	site.CloseClientConnections()
+	s.shows(none, "^No lock is held")
+	s.until(`document.querySelector("#pattern").hidden`)
+}
+
+func TestSearchShowsTheNoteThatHasMatched(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "backup", redislock.WithNote(map[string]string{"grace": "500ms", "job": "nightly", "from": hostile}))
+	s.do(chromedp.Navigate(s.url + "?search=500ms+onerror"))
+	s.shows(rowOf("backup"), regexp.QuoteMeta("from="+hostile+" · grace=500ms"))
+	require.NotContains(t, s.text(rowOf("backup")+".textContent"), "nightly")
+	s.accessible()
+	s.noComplaints()
+}
+
+// No goroutine both holds and waits, but the page cannot tell that from a deadlock within the process.
+func TestTwoBusyKeysRaiseNoAlarm(t *testing.T) {
+	s := newScene(t)
+	for _, key := range []string{"a", "b"} {
+		s.hold("shipping", key)
+	}
+	s.queue("a", 1)
+	s.queue("b", 1)
+	s.do(chromedp.Navigate(s.url + "?key=a"))
+	s.shows(figures, "Possible deadlock.*only a hint")
+	s.shows(chosen, "Possible deadlock")
+	require.Empty(t, s.text(`[...document.querySelectorAll(".bad")].map(e => e.textContent).join()`))
+	colour := func(element string) string { return s.text("getComputedStyle(" + element + ").color") }
+	require.Equal(t, colour(age), colour(`document.querySelector(".mark")`))
 }
 
 func TestViewerIsToldWhyItIsRefused(t *testing.T) {
