@@ -195,6 +195,38 @@ func TestCompleteUploadIsFinishedAfterALoss(t *testing.T) {
 	}
 }
 
+// The other holder may be finishing the upload, and can still reach Redis.
+func TestCompleteUploadIsLeftToAHolderWhenRedisFailsDuringTheWait(t *testing.T) {
+	for name, away := range map[string]time.Duration{"after one outage": 0, "after a second outage": 3 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks, dir := redislocktest.New(t), t.TempDir()
+				own := locks.Another()
+				defer time.Sleep(time.Minute) // the outages must not begin or end during the cleanup
+				var url, id string
+				tusd := newInstance(t, own, dir, withStore(dir, func(u handler.Upload) handler.Upload {
+					return slowUpload{
+						Upload: u,
+						afterWrite: func() {
+							locks.Lose("tusd:" + id)
+							locks.Hold("tusd:"+id, time.Hour)
+							time.Sleep(5 * time.Second)
+							if away > 0 {
+								locks.CutOff(own)
+								time.AfterFunc(away, func() { locks.Reconnect(own) })
+							}
+							time.AfterFunc(away+2*time.Second, func() { locks.CutOff(own) })
+						},
+						finish: func() { t.Error("the upload is finished beside its holder") },
+					}
+				}))
+				url, id = tusd.create(t)
+				requireInterrupted(t, http.StatusBadRequest, tusd.serve(patch(url, "0", strings.NewReader("helloworld"))))
+			})
+		})
+	}
+}
+
 // A client that got an error instead would resume, and be told "complete" even if the hook has refused the upload.
 func TestAnswerOfTheHookArrivesIfTheLockIsLostAfterTheBody(t *testing.T) {
 	for status, hookErr := range map[int]error{

@@ -16,7 +16,12 @@ import (
 	"github.com/redislock/redislock/redislocktest"
 )
 
-// BenchmarkS3 uploads 20 parts to the imitated bucket, which has no limit on all its connections together.
+// BenchmarkS3 uploads 20 parts to the imitated bucket, which has no limit on all its connections together. A part takes
+// 200 ms there, and a request 10 ms. The parts have 50 KiB, so the extra copy on disk hardly counts.
+//
+// The ratios in the adapter's README are from one run on two cores of an AMD EPYC:
+//
+//	go test -run '^$' -bench . ./internal/s3test
 func BenchmarkS3(b *testing.B) {
 	const part, perPart, latency = 50 * kib, 200 * time.Millisecond, 10 * time.Millisecond
 	slow := func(c call) error { return delayed(latency + perPart*time.Duration(c.size)/part)(c) }

@@ -450,25 +450,31 @@ func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
 			u.requireResumed()
 		})
 	})
-	t.Run("that finishes the upload slowly", func(t *testing.T) {
-		withS3Upload(t, func(u *s3Upload) {
-			u.send(u.healthy, u.patch(0, 150))
-			stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(150, 160))
-			time.Sleep(time.Second)
-			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
-			composer := handler.NewStoreComposer()
-			newS3Store(u, u.bucket, fine.each("write", delayed(5*time.Second)).each("complete", delayed(20*time.Second))).UseIn(composer)
-			tusdlock.New(u.locks.Another()).UseIn(composer)
-			hook := func(e handler.HookEvent) (handler.HTTPResponse, error) {
-				return handler.HTTPResponse{}, e.Context.Err()
-			}
-			tusd, err := handler.NewHandler(handler.Config{StoreComposer: composer, PreFinishResponseCallback: hook, Logger: quiet})
-			require.NoError(u, err)
-			u.send(instance{http.StripPrefix("/files/", tusd)}, u.patch(150, 160))
-			require.Equal(u, http.StatusServiceUnavailable, (<-stale).Code)
-			u.requireFinished()
+	for name, away := range map[string]time.Duration{"that finishes the upload slowly": 0, "that finishes it during an outage": 5 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			withS3Upload(t, func(u *s3Upload) {
+				u.send(u.healthy, u.patch(0, 150))
+				stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(150, 160))
+				time.Sleep(time.Second)
+				u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+				if away > 0 {
+					time.AfterFunc(15*time.Second, func() { u.locks.CutOff(u.locks.LockManager) })
+					time.AfterFunc(15*time.Second+away, func() { u.locks.Reconnect(u.locks.LockManager) })
+				}
+				composer := handler.NewStoreComposer()
+				newS3Store(u, u.bucket, fine.each("write", delayed(5*time.Second)).each("complete", delayed(20*time.Second))).UseIn(composer)
+				tusdlock.New(u.locks.Another()).UseIn(composer)
+				hook := func(e handler.HookEvent) (handler.HTTPResponse, error) {
+					return handler.HTTPResponse{}, e.Context.Err()
+				}
+				tusd, err := handler.NewHandler(handler.Config{StoreComposer: composer, PreFinishResponseCallback: hook, Logger: quiet})
+				require.NoError(u, err)
+				u.send(instance{http.StripPrefix("/files/", tusd)}, u.patch(150, 160))
+				require.Equal(u, http.StatusServiceUnavailable, (<-stale).Code)
+				u.requireFinished()
+			})
 		})
-	})
+	}
 	t.Run("that comes after a second loss", func(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
 			stale := u.instance(fine.at("write", 1, func(call) error { return io.ErrUnexpectedEOF })).inBackground(u.patch(0, 7))
