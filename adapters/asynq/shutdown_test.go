@@ -43,6 +43,47 @@ func TestWaitingTaskDoesNotBeginAfterTheManagersShutdown(t *testing.T) {
 	}
 }
 
+// The task has its place of the outer limit, and waits for that of the inner one.
+func TestTaskBetweenTwoLimitsBeginsOnlyWhileShutdownServesHolders(t *testing.T) {
+	for name, c := range map[string]struct {
+		deadline time.Duration
+		begins   bool
+	}{
+		"no deadline":        {0, false},
+		"in the first half":  {10 * time.Second, true},
+		"in the second half": {3 * time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				locks := redislocktest.New(t)
+				manager := locks.Another()
+				outer, err := asynqlock.Limit(manager, 1, func(*asynq.Task) string { return "customer" })
+				require.NoError(t, err)
+				inner, err := asynqlock.Limit(manager, 1, byType)
+				require.NoError(t, err)
+				place := locks.Hold("export:0", time.Minute)
+				time.AfterFunc(3*time.Second, func() { _ = place.Unlock() })
+				time.AfterFunc(time.Second, func() {
+					grace := t.Context()
+					if c.deadline > 0 {
+						var cancel context.CancelFunc
+						grace, cancel = context.WithTimeout(grace, c.deadline)
+						defer cancel()
+					}
+					_ = manager.Shutdown(grace)
+				})
+				task, cancel := context.WithTimeout(t.Context(), 8*time.Second)
+				defer cancel()
+				var export busy
+				err = outer(inner(export.takes(0))).ProcessTask(task, asynq.NewTask("export", nil))
+				require.Equal(t, c.begins, export.done.Load() == 1)
+				require.Equal(t, c.begins, err == nil, err)
+				require.False(t, asynqlock.IsFailure(err), err)
+			})
+		})
+	}
+}
+
 // A delay could get a task cut off by the shutdown, or archived at its own timeout.
 func TestShutdownDoesNotDelayWaitingTasks(t *testing.T) {
 	for name, c := range map[string]struct {
