@@ -95,8 +95,8 @@ func (c *Config) pastClosedConns(send func() error) error {
 	if !isClosedConn(err) {
 		return err
 	}
-	const pipelinePool = 10 // by default; go-redis counts these connections apart
-	for left := c.Redis.PoolStats().IdleConns + pipelinePool + 1; left > 0 && isClosedConn(err); left-- {
+	// go-redis counts the connections for pipelines apart.
+	for left := c.Redis.PoolStats().IdleConns + redis.DefaultPipelinePoolSize + 1; left > 0 && isClosedConn(err); left-- {
 		err = send()
 	}
 	return err
