@@ -59,8 +59,7 @@ func TestAnotherInstanceTakesOverLeadership(t *testing.T) {
 				err := error(nil)
 				for range 50 {
 					test.end(locks, first)
-					time.Sleep(test.within)
-					synctest.Wait()
+					synctest.Sleep(test.within)
 					if err = first.IsLeader(t.Context()); err != nil {
 						break // else it was the next one as well
 					}

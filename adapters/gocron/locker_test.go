@@ -287,8 +287,7 @@ func TestSuccessfulRunLogsNothing(t *testing.T) {
 		lock, err := newLocker(t, locks.LockManager).Lock(t.Context(), "report")
 		require.NoError(t, err)
 		require.NoError(t, lock.Unlock(t.Context()))
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		require.Empty(t, log.String())
 	})
 }
