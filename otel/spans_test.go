@@ -58,6 +58,17 @@ var outcomes = []struct {
 		defer cancel()
 		m.Acquire(ctx, private, time.Minute)
 	}},
+	{"deadline before the caller is in the queue", "timeout", "timeout", func(t *testing.T, m *redislocktest.Manager, ctx context.Context) {
+		m.Hold(private, time.Second)
+		acquire(t, m.LockManager, t.Context(), private, time.Hour) // after a wait, so the manager knows that the key is taken
+		m.Slow(500 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		_, err := m.Acquire(ctx, private, time.Minute)
+		require.ErrorAs(t, err, new(*redislock.HeldError))
+		m.Slow(0)
+		time.Sleep(time.Minute)
+	}},
 	{"several keys", "timeout", "timeout", func(t *testing.T, m *redislocktest.Manager, ctx context.Context) {
 		m.Hold(private, time.Hour)
 		ctx, cancel := context.WithTimeout(ctx, time.Second)

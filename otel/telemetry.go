@@ -142,9 +142,11 @@ func resultOf(e redislock.Event) string {
 		return "queue_full"
 	case errors.Is(err, redislock.ErrReentrant), errors.Is(err, redislock.ErrDeadlock):
 		return "deadlock"
+	case errors.Is(err, context.DeadlineExceeded): // also behind a holder, before Redis has confirmed the caller's place
+		return "timeout"
 	case errors.Is(err, redislock.ErrNotAcquired) && !e.Queued && errors.As(err, new(*redislock.HeldError)):
 		return "taken"
-	case errors.Is(err, redislock.ErrNotAcquired), errors.Is(err, context.DeadlineExceeded):
+	case errors.Is(err, redislock.ErrNotAcquired):
 		return "timeout"
 	case errors.Is(err, redislock.ErrReleased), errors.Is(err, context.Canceled):
 		return "canceled"
