@@ -4,22 +4,29 @@ package main
 
 import (
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/url"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 )
 
 // resolved reads the flags and the environment as a subcommand does, and connects to nothing.
 func resolved(t *testing.T, env map[string]string, flags ...string) (*server, error) {
 	t.Helper()
-	a := newApp(lookup(env), io.Discard, io.Discard)
-	require.NoError(t, a.rootCommand().ParseFlags(flags))
-	return &a.server, a.server.resolve()
+	s := parsed(t, env, flags...)
+	return s, s.resolve()
+}
+
+func parsed(t *testing.T, env map[string]string, flags ...string) *server {
+	t.Helper()
+	s, root := newServer(lookup(env)), new(cobra.Command)
+	s.flags(root)
+	require.NoError(t, root.ParseFlags(flags))
+	return s
 }
 
 // target describes where a server would connect.
@@ -163,37 +170,6 @@ func TestInvalidAddressesAreRejected(t *testing.T) {
 	}
 }
 
-// A secret is a password made of parts that no message has by chance, and of characters that mean something in a URL.
-type secret struct {
-	text  string
-	parts []string
-}
-
-func newSecret(r *rand.Rand) (s secret) {
-	marks := []string{"/", "?", "#", "%", "@", ":", " ", ",", ";", "=", "&", "+", "[", "]", `"`, "'", "$", "\\", "\t", "é", "%2", "://", "-", "."}
-	for range 1 + r.IntN(3) {
-		for range r.IntN(3) {
-			s.text += marks[r.IntN(len(marks))]
-		}
-		part := fmt.Sprintf("Zq%dx", 100+r.IntN(900))
-		if r.IntN(4) == 0 {
-			part = fmt.Sprint(1100 + r.IntN(100)) // which could be a port or a database
-		}
-		s.text, s.parts = s.text+part, append(s.parts, part)
-	}
-	if r.IntN(3) == 0 {
-		s.text += marks[r.IntN(len(marks))]
-	}
-	return s
-}
-
-func (s secret) notIn(t *testing.T, text string, input any) {
-	t.Helper()
-	for _, part := range s.parts {
-		require.NotContains(t, strings.ToLower(text), strings.ToLower(part), "%q", input)
-	}
-}
-
 func pick(r *rand.Rand, of ...string) string { return of[r.IntN(len(of))] }
 
 // Whatever a password has in it, a URL either leads to its host or is refused in words that have no part of it.
@@ -223,29 +199,6 @@ func TestNoPasswordIsPrintedOrTakenForAHost(t *testing.T) {
 		require.Equal(t, password.text, s.nodes[0].Password)
 	}
 	require.Greater(t, accepted, 200)
-}
-
-func TestMisplacedPasswordIsNotPrinted(t *testing.T) {
-	t.Parallel()
-	env, r := map[string]string{"REDIS_URL": string(nowhere(t))}, rand.New(rand.NewPCG(3, 4))
-	for _, line := range []string{
-		"URL", "URL ls", "ls URL", "top URL", "serve URL", "doctor URL", "inspect URL", "inspect key URL", "watch URL", "break key URL",
-		"run URL -- true", "run URL key -- true", "run key URL -- true", "run key -- URL", "lead URL true", "help URL", "completion bash URL",
-		"-url=URL ls", "ls -url=URL", "ls --uri=URL", "ls --URL", "ls ---URL", "ls -URL", "ls --sentinel URL", "ls --cluster=URL", "ls --cacert URL",
-		"top --sort URL", "top --rows URL", "serve --listen URL", "doctor --key URL", "run key --ttl URL -- true", "break --reason URL key",
-		"-aPW ls", "ls -aPW", "-a PW ls", "ls -a PW", "ls --pass=PW", "--password PW ls", "run key -aPW -- true", "run -naPW key true", "xPW", "doctor xPW",
-		"ls --tls --cert xPW", "top --sort=PW", "run --keyspace-events=PW key true",
-	} {
-		for range 10 {
-			password, args := newSecret(r), strings.Fields(line)
-			for i := range args {
-				args[i] = strings.NewReplacer("URL", "redis://:"+password.text+"@db.test:7001", "PW", password.text).Replace(args[i])
-			}
-			code, text := here(env, args...)
-			require.Equal(t, codeUsage, code, "%q: %s", args, text)
-			password.notIn(t, text, args)
-		}
-	}
 }
 
 func TestInvalidHostIsNotEchoed(t *testing.T) {

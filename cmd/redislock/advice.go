@@ -30,3 +30,11 @@ func attrForShell(_ []string, a slog.Attr) slog.Attr {
 	}
 	return a
 }
+
+// flagForPolling returns what to add to a message of the library that recommends WithPolling.
+func flagForPolling(message string) string {
+	if strings.Contains(message, "use WithPolling") {
+		return " (here: --poll 100ms)"
+	}
+	return ""
+}

@@ -4,7 +4,6 @@ package main
 
 import (
 	"errors"
-	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -34,15 +33,4 @@ func TestNoMessageAdvisesToChangeAGoClient(t *testing.T) {
 		require.NotRegexp(t, advice, message(errors.New(text)))
 		require.NotRegexp(t, advice, attrForShell(nil, slog.Any("cause", errors.New(text))).String())
 	}
-}
-
-func TestWarningNamesAParameterOfTheURL(t *testing.T) {
-	_, server, _ := serve(t)
-	var log strings.Builder
-	a := newApp(lookup(nil), io.Discard, &log)
-	require.NoError(t, a.rootCommand().ParseFlags([]string{"--sentinel", "main", "-u", "redis://" + server.Addr + "?read_timeout=2s"}))
-	_, closeAll, err := a.connect()
-	require.NoError(t, err)
-	closeAll()
-	require.Regexp(t, "this Sentinel client may miss a failover.*: remove read_timeout", log.String())
 }

@@ -109,15 +109,6 @@ func (c *console) startRelay(program string) (reports io.Reader, err error) {
 
 func (c *console) isRelay(id int) bool { return c != nil && c.relay.Process.Pid == id }
 
-// foreground returns the foreground process group of a terminal, or 0.
-func foreground(f *os.File) int {
-	group, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
-	if err != nil {
-		return 0
-	}
-	return group
-}
-
 // serve acts on the relay's reports until the relay exits.
 func (c *console) serve(reports io.Reader) {
 	defer close(c.done)

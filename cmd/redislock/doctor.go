@@ -7,10 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
-	"net"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,7 +15,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
-	"github.com/spf13/cobra"
+	"github.com/redislock/redislock"
 )
 
 // A finding is the result of one of doctor's checks.
@@ -69,71 +66,44 @@ const doctorKey = "redislock-doctor"
 // examineWithin bounds the total time of all requests to one server.
 const examineWithin = 40 * time.Second
 
-func (a *app) doctorCommand() *cobra.Command {
-	x := &examination{server: &a.server, marker: scratchKey(""), runIDs: make(map[string]string)}
-	cmd := &cobra.Command{
-		Use:   "doctor",
-		Short: "Check the servers, the user's permissions and the topology",
-		Long: `Doctor examines each server, checks which commands the user may run, tries what the library
-does inside scripts, and hands a lock over from one caller to another. It looks for what cannot
-be safe: several masters for one key, scripts that are not atomic, and a proxy in front of
-independent servers. It changes no configuration. It exits with 1 if there is a problem.
-
-With --restart-guard or --replicas, it also compares every master, replica and sentinel with
-the checklist for production. Read its warnings, as they leave the exit code at 0:
-` + checklist,
-		Args: arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := os.Stat(x.key); err == nil && a.server.security.cert != "" && cmd.Flags().Changed("key") {
-				a.server.security.key, x.key = x.key, doctorKey // as for the other commands
-			}
-			clients, err := a.server.clients()
-			if err != nil {
-				return err
-			}
-			defer discard(clients...)
-			ctx, signals := a.openSwitchboard(cmd.Context())
-			defer signals.close()
-			return a.examine(ctx, x, clients)
-		},
-	}
-	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, after --prefix; or, with --cert, the file of the private key")
-	x.poll.flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
-	durationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check the checklist for production, with a restart guard for this longest TTL, and whether the guard holds locks back")
-	a.server.replicas.flag(cmd.Flags(), "also check the checklist for production, for callers that wait for this many replicas")
-	return cmd
+func newExamination(s *server) *examination {
+	return &examination{server: s, marker: scratchKey(""), runIDs: make(map[string]string)}
 }
 
-func (a *app) examine(ctx context.Context, x *examination, clients []redis.UniversalClient) error {
-	x.quorum, x.prefix = a.server.quorum, a.prefix
+// A managerFunc makes a manager on the clients that are examined.
+type managerFunc = func(...redislock.Option) (*redislock.LockManager, error)
+
+// examine runs all checks and prints the findings. It returns how to exit, or the cause of ctx.
+func (x *examination) examine(ctx context.Context, p *printer, prefix string, clients []redis.UniversalClient, newManager managerFunc) error {
+	x.quorum, x.prefix = x.server.quorum, prefix
 	_, x.cluster = clients[0].(*redis.ClusterClient)
-	x.slots = x.cluster && a.server.failover == nil
+	x.slots = x.cluster && x.server.failover == nil
 	reached := 0
 	for i, client := range clients {
-		name, nodes := fmt.Sprintf("server %d", i+1), a.server.nodes
+		name, nodes := fmt.Sprintf("server %d", i+1), x.server.nodes
 		if x.quorum {
 			nodes = nodes[i : i+1]
 		}
 		if len(nodes) == 1 {
 			name = nodes[0].Addr
 		}
-		mistakes, hopeless := a.server.mistakes(ctx, nodes, 1, probeWithin)
+		mistakes, hopeless := x.server.mistakes(ctx, nodes, 1, probeWithin)
 		for _, m := range mistakes {
 			x.add(m.addr, "connection", bad, "it %s", m.text)
 		}
 		var err error
 		if !hopeless {
-			if x.followsChecklist() && a.server.failover != nil {
-				x.sentinels, x.watched = a.server.readSentinels(ctx)
+			if x.followsChecklist() && x.server.failover != nil {
+				x.sentinels, x.watched = x.readSentinels(ctx)
 			}
 			first := len(x.findings)
 			err = eachMaster(ctx, client, func(ctx context.Context, node *redis.Client, scratch string) error {
-				return trial{x, a.server.addressOf(ctx, node), client, node, scratch}.run(ctx)
+				return trial{x, x.server.addressOf(ctx, node), client, node, scratch}.run(ctx)
 			})
 			slices.SortStableFunc(x.findings[first:], func(f, g finding) int { return strings.Compare(f.Server, g.Server) })
 		}
 		if ctx.Err() != nil {
-			return failure(context.Cause(ctx))
+			return context.Cause(ctx)
 		}
 		if err != nil {
 			x.add(name, "connection", bad, "%v", err)
@@ -146,12 +116,12 @@ func (a *app) examine(ctx context.Context, x *examination, clients []redis.Unive
 	x.compareWithChecklist()
 	x.quorumGuard(reached)
 	if reached > len(clients)/2 {
-		x.handover(ctx, a, clients)
+		x.handover(ctx, newManager)
 	}
 	if ctx.Err() != nil {
-		return failure(context.Cause(ctx))
+		return context.Cause(ctx)
 	}
-	a.report(x.findings)
+	report(p, x.findings)
 	switch {
 	case reached <= len(clients)/2:
 		return &exit{code: codeUnreachable}
@@ -161,10 +131,10 @@ func (a *app) examine(ctx context.Context, x *examination, clients []redis.Unive
 	return nil
 }
 
-func (a *app) report(findings []finding) {
-	if a.json {
+func report(p *printer, findings []finding) {
+	if p.json {
 		for _, f := range findings {
-			a.print(a.out, f)
+			p.print(p.out, f)
 		}
 		return
 	}
@@ -172,23 +142,7 @@ func (a *app) report(findings []finding) {
 	for _, f := range findings {
 		table.row(string(f.Level), shown(f.Server), f.Check, printable(f.Text))
 	}
-	table.print(a.out)
-}
-
-// addressOf returns the address of a server. A client of Sentinel has none in its options.
-func (s *server) addressOf(ctx context.Context, node *redis.Client) string {
-	if s.failover == nil {
-		return node.Options().Addr
-	}
-	for _, options := range s.nodes {
-		sentinel := redis.NewSentinelClient(forOneRequest(options))
-		addr, err := sentinel.GetMasterAddrByName(ctx, s.sentinel).Result()
-		discard(sentinel)
-		if err == nil && len(addr) == 2 {
-			return net.JoinHostPort(addr[0], addr[1])
-		}
-	}
-	return s.sentinel
+	table.print(p.out)
 }
 
 // eachMaster calls look for the server, or for each master of a cluster that serves a slot, with a scratch key that is
@@ -295,14 +249,6 @@ func (t trial) independence(ctx context.Context, runID string) {
 		return
 	}
 	t.node.Set(ctx, t.marker, t.name, time.Minute)
-}
-
-func isDenied(err error) bool { return isAnswer(err) && strings.Contains(err.Error(), "NOPERM") }
-
-// isAnswer reports whether err is a reply from Redis rather than a network error.
-func isAnswer(err error) bool {
-	_, ok := errors.AsType[redis.Error](err)
-	return ok
 }
 
 // roundTrip measures the round trip to the server and its clock offset. The fastest reply gives the best estimate.

@@ -6,12 +6,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
 )
 
 // handover makes one caller wait for another. Each has its own manager, as two processes would.
-func (x *examination) handover(ctx context.Context, a *app, clients []redis.UniversalClient) {
+func (x *examination) handover(ctx context.Context, newManager managerFunc) {
 	const check = "handover"
 	if x.keyDenied {
 		x.add("all", check, warning, "not tried, because the user may not lock %s: name its keys, as in --prefix app: or --key app:x", doctorKey)
@@ -33,7 +32,7 @@ func (x *examination) handover(ctx context.Context, a *app, clients []redis.Univ
 	}))
 	var managers [2]*redislock.LockManager
 	for i := range managers {
-		m, err := a.manager(clients, x.poll.with(onlyLooks, redislock.WithOwner("redislock doctor"), await)...)
+		m, err := newManager(x.poll.with(redislock.WithOwner("redislock doctor"), await)...)
 		if err != nil {
 			fail("cannot create a lock manager", err)
 			return

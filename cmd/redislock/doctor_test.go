@@ -5,13 +5,11 @@ package main
 import (
 	"context"
 	"hash/crc32"
-	"io"
 	"regexp"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock/internal/protocol"
@@ -19,23 +17,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// says requires a finding of that level whose text has all the parts.
-func says(t *testing.T, f finding, l level, parts ...string) {
-	t.Helper()
-	require.Equal(t, l, f.Level, "%+v", f)
-	for _, part := range parts {
-		require.Contains(t, f.Text, part)
-	}
-}
-
 func TestDoctorNamesAllThatPersistenceNeeds(t *testing.T) {
 	s, _, client := serve(t, "--appendfsync", "always") // which does nothing alone
 	const remedy = "set appendonly yes and appendfsync always"
-	says(t, findings(t, s, 0)["persistence"], warning, remedy, "--restart-guard", "FLUSHALL")
+	says(t, findings(t, s, 0)["persistence"], levelWarning, remedy, "--restart-guard", "FLUSHALL")
 	require.NoError(t, client.ConfigSet(t.Context(), "appendonly", "yes").Err())
-	says(t, findings(t, s, 0)["persistence"], good, "forgets no lock", "FLUSHALL")
+	says(t, findings(t, s, 0)["persistence"], levelOK, "forgets no lock", "FLUSHALL")
 	require.NoError(t, client.ConfigSet(t.Context(), "appendfsync", "no").Err())
-	says(t, findings(t, s, 0)["persistence"], good, "may forget", remedy, "--restart-guard", "FLUSHALL")
+	says(t, findings(t, s, 0)["persistence"], levelOK, "may forget", remedy, "--restart-guard", "FLUSHALL")
 }
 
 func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
@@ -49,9 +38,9 @@ func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
 		return forward(servers[crc32.ChecksumIEEE([]byte(key))%2], args)
 	}}.start(t)
 	all := findings(t, s, codeUnhealthy)
-	says(t, all["shards"], bad, "independent servers", "tokens can fall", "connect to one master")
-	says(t, all["atomicity"], good)
-	says(t, findings(t, s, 0, "--poll", "10ms")["shards"], warning, "independent servers", "second holder")
+	says(t, all["shards"], levelProblem, "independent servers", "tokens can fall", "connect to one master")
+	says(t, all["atomicity"], levelOK)
+	says(t, findings(t, s, 0, "--poll", "10ms")["shards"], levelWarning, "independent servers", "second holder")
 }
 
 func TestDoctorDetectsNonAtomicScripts(t *testing.T) {
@@ -64,8 +53,8 @@ func TestDoctorDetectsNonAtomicScripts(t *testing.T) {
 		return forward(server, args)
 	}}.start(t)
 	all := findings(t, s, codeUnhealthy)
-	says(t, all["atomicity"], bad, "not atomic", "--lua-transaction-mode")
-	says(t, all["shards"], good)
+	says(t, all["atomicity"], levelProblem, "not atomic", "--lua-transaction-mode")
+	says(t, all["shards"], levelOK)
 }
 
 func TestDoctorDetectsTwoHoldersBehindALoadBalancer(t *testing.T) {
@@ -78,32 +67,32 @@ func TestDoctorDetectsTwoHoldersBehindALoadBalancer(t *testing.T) {
 		}
 		return forward(servers[0], args)
 	}}.start(t)
-	says(t, findings(t, s, codeUnhealthy)["handover"], bad, "two callers held the lock", "connect to one master")
+	says(t, findings(t, s, codeUnhealthy)["handover"], levelProblem, "two callers held the lock", "connect to one master")
 }
 
 func TestDoctorProbesCommandsInsideScripts(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		command, instead, check string
-		level                   level
+		level                   string
 		parts                   []string
 	}{
-		"no TIME":         {"TIME", refused, "scripts", bad, []string{"may not call TIME", "WithPolling"}},
-		"no PUBLISH":      {"PUBLISH", refused, "messages", bad, []string{"may not call PUBLISH", "WithPolling"}},
-		"lost messages":   {"PUBLISH", "1", "messages", bad, []string{"did not reach", "WithPolling"}},
-		"no PUBSUB":       {"PUBSUB", refused, "messages", warning, []string{"may not call PUBSUB NUMSUB"}},
-		"unseen waiters":  {"PUBSUB", "{'channel', 0}", "messages", bad, []string{"taken for dead", "WithPolling"}},
-		"nothing is lost": {"NONE", refused, "messages", good, nil},
+		"no TIME":         {"TIME", refused, "scripts", levelProblem, []string{"may not call TIME", "WithPolling"}},
+		"no PUBLISH":      {"PUBLISH", refused, "messages", levelProblem, []string{"may not call PUBLISH", "WithPolling"}},
+		"lost messages":   {"PUBLISH", "1", "messages", levelProblem, []string{"did not reach", "WithPolling"}},
+		"no PUBSUB":       {"PUBSUB", refused, "messages", levelWarning, []string{"may not call PUBSUB NUMSUB"}},
+		"unseen waiters":  {"PUBSUB", "{'channel', 0}", "messages", levelProblem, []string{"taken for dead", "WithPolling"}},
+		"nothing is lost": {"NONE", refused, "messages", levelOK, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			code := 0
-			if c.level == bad {
+			if c.level == levelProblem {
 				code = codeUnhealthy
 			}
 			all := findings(t, inScripts(behind(t), c.command, c.instead).start(t), code)
 			says(t, all[c.check], c.level, c.parts...)
-			says(t, all["rights"], good) // outside scripts, all of them work
+			says(t, all["rights"], levelOK) // outside scripts, all of them work
 		})
 	}
 }
@@ -112,8 +101,8 @@ func TestDoctorRecommendsPollingWithoutSubscribe(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
-	says(t, findings(t, s, codeUnhealthy)["messages"], bad, "subscribing fails", "WithPolling", "--poll")
-	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], good)
+	says(t, findings(t, s, codeUnhealthy)["messages"], levelProblem, "subscribing fails", "WithPolling", "--poll")
+	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], levelOK)
 }
 
 func TestDoctorAcceptsAShardedEndpoint(t *testing.T) {
@@ -127,9 +116,9 @@ func TestDoctorAcceptsAShardedEndpoint(t *testing.T) {
 		return forward(node, args)
 	}}.start(t)
 	all := findings(t, s, 0)
-	says(t, all["shards"], good, "several shards")
-	says(t, all["messages"], good)
-	says(t, all["handover"], good)
+	says(t, all["shards"], levelOK, "several shards")
+	says(t, all["messages"], levelOK)
+	says(t, all["handover"], levelOK)
 	require.Empty(t, node.Keys(t.Context(), "redislock:doctor*").Val())
 
 	holder := s.start(t, "run", "key", "-c", "echo held; exec sleep 600")
@@ -143,8 +132,8 @@ func TestDoctorRequiresFewerPermissionsForPolling(t *testing.T) {
 	_, server, client := serve(t)
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "u", "on", ">x", "~*", "+@all", "-time", "-@pubsub", "-config").Err())
 	s := site("redis://u:x@" + server.Addr)
-	says(t, findings(t, s, codeUnhealthy)["rights"], bad, "+time", "+publish")
-	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], good)
+	says(t, findings(t, s, codeUnhealthy)["rights"], levelProblem, "+time", "+publish")
+	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], levelOK)
 }
 
 func TestDoctorParsesMockedServerInfo(t *testing.T) {
@@ -152,18 +141,18 @@ func TestDoctorParsesMockedServerInfo(t *testing.T) {
 	const usual = "redis_version:7.2.0 maxmemory:0 "
 	for name, c := range map[string]struct {
 		info, crdt, check string
-		level             level
+		level             string
 		part              string
 	}{
-		"active replica":  {usual + "role:active-replica", "", "role", bad, "one of several masters"},
-		"CRDT":            {usual + "role:master crdt_config_version:1", "", "role", bad, "Active-Active"},
-		"CRDT on request": {usual + "role:master", "crdt_config_version:1", "role", bad, "Active-Active"},
-		"replica":         {usual + "role:slave", "", "role", bad, "connect to the master"},
-		"with replicas":   {usual + "role:master connected_slaves:2", "", "role", good, "two leaders in a partition: see " + checklist},
-		"no role":         {"", "", "role", warning, "does not tell"},
-		"Redis 5":         {"redis_version:5.0.14 role:master", "", "version", bad, "upgrade to 6.0"},
-		"Kvrocks":         {"redis_version:4.0.0 kvrocks_version:2.14.0 role:master", "", "version", good, "Kvrocks 2.14.0"},
-		"Redis 6.0":       {"redis_version:6.0.14 role:master", "", "version", good, "6.0 or newer"},
+		"active replica":  {usual + "role:active-replica", "", "role", levelProblem, "one of several masters"},
+		"CRDT":            {usual + "role:master crdt_config_version:1", "", "role", levelProblem, "Active-Active"},
+		"CRDT on request": {usual + "role:master", "crdt_config_version:1", "role", levelProblem, "Active-Active"},
+		"replica":         {usual + "role:slave", "", "role", levelProblem, "connect to the master"},
+		"with replicas":   {usual + "role:master connected_slaves:2", "", "role", levelOK, "two leaders in a partition: see " + checklist},
+		"no role":         {"", "", "role", levelWarning, "does not tell"},
+		"Redis 5":         {"redis_version:5.0.14 role:master", "", "version", levelProblem, "upgrade to 6.0"},
+		"Kvrocks":         {"redis_version:4.0.0 kvrocks_version:2.14.0 role:master", "", "version", levelOK, "Kvrocks 2.14.0"},
+		"Redis 6.0":       {"redis_version:6.0.14 role:master", "", "version", levelOK, "6.0 or newer"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -178,7 +167,7 @@ func TestDoctorParsesMockedServerInfo(t *testing.T) {
 				return forward(server, args)
 			}}.start(t)
 			code := 0
-			if c.level == bad {
+			if c.level == levelProblem {
 				code = codeUnhealthy
 			}
 			says(t, findings(t, s, code)[c.check], c.level, c.part)
@@ -197,7 +186,7 @@ func TestDoctorAlwaysDetectsSubscribersPinnedToOneShard(t *testing.T) {
 		return subscribed.answer(args)
 	}}.start(t)
 	for range 3 {
-		says(t, findings(t, s, codeUnhealthy)["messages"], bad, "does not count a subscriber")
+		says(t, findings(t, s, codeUnhealthy)["messages"], levelProblem, "does not count a subscriber")
 	}
 }
 
@@ -205,7 +194,7 @@ func TestProxyThatDisconnectsOnHELLOIsDiagnosed(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{fatal: "hello", answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
-	says(t, findings(t, s, codeUnreachable)["connection"], bad, "HELLO", "twemproxy")
+	says(t, findings(t, s, codeUnreachable)["connection"], levelProblem, "HELLO", "twemproxy")
 	lead := s.start(t, "lead", "key", "true")
 	lead.output(codeUnreachable)
 	require.Contains(t, lead.errOut.String(), "twemproxy")
@@ -217,19 +206,19 @@ func TestDoctorDetectsQuorumNodesThatAddNoFaultTolerance(t *testing.T) {
 	for _, server := range []*redistest.Server{a, b, c} {
 		require.NoError(t, server.Client(nil).Do(t.Context(), "acl", "setuser", "blind", "on", ">x", "~*", "&*", "+@all", "-info").Err())
 	}
-	examine := func(user, third string) map[string]finding {
+	examine := func(user, third string) map[string]reported {
 		return findings(t, nowhere(t), codeUnhealthy, "--quorum", "-u", user+a.Addr, "-u", user+b.Addr, "-u", user+third)
 	}
 	alias := redistest.StartProxy(t, a.Addr).Addr
-	says(t, examine("redis://", alias+"/1")["independence"], bad, "same server as "+a.Addr)
-	says(t, examine("redis://blind:x@", alias)["independence"], bad, "same server as "+a.Addr)
+	says(t, examine("redis://", alias+"/1")["independence"], levelProblem, "same server as "+a.Addr)
+	says(t, examine("redis://blind:x@", alias)["independence"], levelProblem, "same server as "+a.Addr)
 
 	require.NoError(t, c.Client(nil).ConfigSet(t.Context(), "min-replicas-to-write", "1").Err())
 	all := examine("redis://blind:x@", c.Addr)
-	says(t, all["writes"], bad, "refuses every vote", "NOREPLICAS")
+	says(t, all["writes"], levelProblem, "refuses every vote", "NOREPLICAS")
 	require.Equal(t, c.Addr, all["writes"].Server)
-	says(t, all["scripts"], good) // no other cause is blamed
-	says(t, all["handover"], good)
+	says(t, all["scripts"], levelOK) // no other cause is blamed
+	says(t, all["handover"], levelOK)
 }
 
 func TestDoctorExaminesOnlyMastersThatServeASlot(t *testing.T) {
@@ -255,31 +244,13 @@ func TestDoctorExaminesOnlyMastersThatServeASlot(t *testing.T) {
 	require.ElementsMatch(t, []string{"many.test:1", "one.test:1"}, []string{<-examined, <-examined})
 }
 
-func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
-	t.Parallel()
-	sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
-	for flags, cluster := range map[string]bool{"": false, " --failover-cluster": true, "?route_randomly=true": true} {
-		a := newApp(lookup(nil), io.Discard, io.Discard)
-		require.NoError(t, a.rootCommand().ParseFlags(strings.Fields("--sentinel "+sentinels.Name+" -u "+sentinels.Addrs()[0]+flags)))
-		clients, err := a.server.clients()
-		require.NoError(t, err)
-		_, is := clients[0].(*redis.ClusterClient)
-		require.Equal(t, cluster, is, flags)
-		require.Equal(t, []any{time.Second, -1}, []any{a.server.failover.ReadTimeout, a.server.failover.MaxRetries}, "to get past a silent sentinel")
-		require.NoError(t, clients[0].Set(t.Context(), "key", flags, 0).Err())
-		discard(clients...)
-	}
-	code, text := here(nil, "--failover-cluster", "-u", string(nowhere(t)), "ls")
-	require.Equal(t, codeUsage, code, text)
-}
-
 func TestDoctorNamesARenamedCommand(t *testing.T) {
 	for _, command := range []string{"DEL", "EVALSHA", "PEXPIRE", "ZADD"} {
 		t.Run(command, func(t *testing.T) {
 			s, _, _ := serve(t, "--rename-command", command, "hidden")
 			all := findings(t, s, codeUnhealthy)
-			says(t, all["rights"], bad, "does not know "+command+",", "rename-command")
-			says(t, all["scripts"], good)
+			says(t, all["rights"], levelProblem, "does not know "+command+",", "rename-command")
+			says(t, all["scripts"], levelOK)
 		})
 	}
 }
@@ -290,7 +261,7 @@ func TestDoctorOnlyWarnsOfARenamedCommandIfLocksWork(t *testing.T) {
 	} {
 		t.Run(command, func(t *testing.T) {
 			s, _, _ := serve(t, "--rename-command", command, "hidden")
-			says(t, findings(t, s, 0, flags...)["rights"], warning, "does not know "+command+",")
+			says(t, findings(t, s, 0, flags...)["rights"], levelWarning, "does not know "+command+",")
 		})
 	}
 }
@@ -300,8 +271,8 @@ func TestDoctorWarnsOfWhatPollingLosesWithARenamedCommand(t *testing.T) {
 		t.Run(command, func(t *testing.T) {
 			s, _, _ := serve(t, "--rename-command", command, "hidden")
 			all := findings(t, s, 0, "--poll", "10ms")
-			says(t, all[check], warning, "may not call "+command)
-			says(t, all["handover"], good)
+			says(t, all[check], levelWarning, "may not call "+command)
+			says(t, all["handover"], levelOK)
 		})
 	}
 }
@@ -309,19 +280,19 @@ func TestDoctorWarnsOfWhatPollingLosesWithARenamedCommand(t *testing.T) {
 func TestDoctorAcceptsAServerWithoutEventsAndSaysHowToTurnThemOn(t *testing.T) {
 	s, _, client := serve(t)
 	off := findings(t, s, 0)["keyspace events"]
-	says(t, off, good, "handed over at once", "once a second", "every 100 ms", "docs/redis.md#keyspace-events")
+	says(t, off, levelOK, "handed over at once", "once a second", "every 100 ms", "docs/redis.md#keyspace-events")
 	require.NotContains(t, off.Text, "switches them on")
-	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], good, "only at its next try")
+	says(t, findings(t, s, 0, "--poll", "10ms")["keyspace events"], levelOK, "only at its next try")
 
 	advice := regexp.MustCompile(`CONFIG SET [^,]+`).FindString(off.Text)
 	require.NotEmpty(t, advice, off.Text)
 	tell(t, client, advice)
 	on := findings(t, s, 0)["keyspace events"]
-	says(t, on, good, "notify-keyspace-events is")
+	says(t, on, levelOK, "notify-keyspace-events is")
 	require.NotContains(t, on.Text, "Without events")
 
 	tell(t, client, "acl setuser default -config")
-	says(t, findings(t, s, 0)["keyspace events"], warning, "unknown", "docs/redis.md#keyspace-events", "add Kgxe to notify-keyspace-events")
+	says(t, findings(t, s, 0)["keyspace events"], levelWarning, "unknown", "docs/redis.md#keyspace-events", "add Kgxe to notify-keyspace-events")
 }
 
 func TestDoctorPromisesAQuorumAHandoverWithoutEvents(t *testing.T) {
@@ -330,7 +301,7 @@ func TestDoctorPromisesAQuorumAHandoverWithoutEvents(t *testing.T) {
 	for range 3 {
 		flags = append(flags, "-u", redistest.Start(t).Addr)
 	}
-	says(t, findings(t, nowhere(t), 0, flags...)["keyspace events"], good, "handed over at once")
+	says(t, findings(t, nowhere(t), 0, flags...)["keyspace events"], levelOK, "handed over at once")
 }
 
 func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {
@@ -342,7 +313,7 @@ func TestDoctorAcceptsCommandsThatOnlyScriptsKnow(t *testing.T) {
 		}
 		return forward(server, args)
 	}}.start(t)
-	says(t, findings(t, s, 0)["rights"], good)
+	says(t, findings(t, s, 0)["rights"], levelOK)
 }
 
 func TestDoctorNamesAnyRefusalOfEvalSha(t *testing.T) {
@@ -358,7 +329,44 @@ func TestDoctorNamesAnyRefusalOfEvalSha(t *testing.T) {
 			client, x := redis.NewClient(options), new(examination)
 			defer client.Close()
 			trial{x, "proxy", client, client, scratchKey("")}.scripts(t.Context())
-			says(t, x.findings[0], bad, "EVALSHA", cause)
+			f := x.findings[0]
+			says(t, reported{Level: string(f.Level), Text: f.Text}, levelProblem, "EVALSHA", cause)
 		})
 	}
+}
+
+func TestDoctorFindsNothingWrongWithAGoodServer(t *testing.T) {
+	s, _, client := serve(t, "--appendonly", "yes", "--appendfsync", "always", "--notify-keyspace-events", "KA")
+	all := findings(t, s, 0)
+	require.Len(t, all, 13)
+	for _, f := range all {
+		require.Equal(t, levelOK, f.Level, "%+v", f)
+	}
+	for _, key := range client.Keys(t.Context(), "*").Val() {
+		require.Regexp(t, `^redislock:(fence$|manager:)`, key, "it leaves nothing else")
+	}
+	require.Contains(t, s.output(t, 0, "doctor"), "ok")
+}
+
+func TestDoctorReportsProblems(t *testing.T) {
+	s, server, client := serve(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
+	all := findings(t, s, codeUnhealthy)
+	require.Equal(t, levelProblem, all["eviction"].Level)
+	require.Equal(t, levelWarning, all["persistence"].Level)
+	require.Contains(t, all["keyspace events"].Text, "notify-keyspace-events Kgxe")
+	require.Empty(t, client.ConfigGet(t.Context(), "notify-keyspace-events").Val()["notify-keyspace-events"], "it changes nothing")
+
+	acl := func(rules ...any) {
+		require.NoError(t, client.Do(t.Context(), append([]any{"ACL", "SETUSER", "valkey", "reset", "on", ">secret"}, rules...)...).Err())
+	}
+	s = site("redis://valkey:secret@" + server.Addr) // since Redis 7.2, a refusal has this name, and so the word "key"
+	acl("~*", "&*", "+@all", "-zadd", "-evalsha", "-hset", "-info")
+	all = findings(t, s, codeUnhealthy)
+	require.Equal(t, "the user lacks +zadd +evalsha", all["rights"].Text)
+	require.Equal(t, levelProblem, all["handover"].Level)
+	require.Contains(t, all["information"].Text, "NOPERM")
+	acl("~app:*", "&*", "+@all")
+	require.Equal(t, "the user lacks ~redislock:* ~x", findings(t, s, codeUnhealthy, "--key", "x")["rights"].Text)
+	acl("~app:*", "~redislock:*", "&redislock:*", "+@all")
+	require.Equal(t, levelOK, findings(t, s, codeUnhealthy, "--key", "app:x")["handover"].Level)
 }

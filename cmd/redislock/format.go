@@ -3,10 +3,8 @@
 package main
 
 import (
-	"bufio"
 	"crypto/sha256"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -177,22 +175,6 @@ func ownerOf(p redislock.Party) string {
 	return shown(p.Owner)
 }
 
-// shown makes text from Redis safe for a terminal, since anybody may have written it, and shortens it.
-func shown(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return survey.Display(s)
-}
-
-// quoted is shown for a sentence.
-func quoted(s string) string {
-	if display := survey.Display(s); display != s {
-		return display
-	}
-	return strconv.Quote(s)
-}
-
 // narrowed cuts the end off a text from shown that takes more than width columns. A digest keeps it distinct.
 func narrowed(s string, width int) string {
 	if runewidth.StringWidth(s) <= width {
@@ -214,34 +196,4 @@ func left(d time.Duration) string {
 		return "no end"
 	}
 	return d.Round(100 * time.Millisecond).String()
-}
-
-// A table sizes its columns to fit their contents.
-type table struct{ rows [][]string }
-
-func newTable(head ...string) *table { return &table{[][]string{head}} }
-
-func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
-
-// widestColumn is the width beyond which a cell shifts the rest of its own row, rather than that of all rows.
-const widestColumn = 60
-
-func (t *table) print(w io.Writer) {
-	widths := make([]int, len(t.rows[0]))
-	for _, row := range t.rows {
-		for i, cell := range row {
-			if n := runewidth.StringWidth(cell); n <= widestColumn {
-				widths[i] = max(widths[i], n)
-			}
-		}
-	}
-	whole := bufio.NewWriter(w) // avoids one system call per row
-	for _, row := range t.rows {
-		var line strings.Builder
-		for i, cell := range row {
-			line.WriteString(runewidth.FillRight(cell, widths[i]) + "  ")
-		}
-		fmt.Fprintln(whole, strings.TrimRight(line.String(), " "))
-	}
-	_ = whole.Flush() // an error stays with the output
 }

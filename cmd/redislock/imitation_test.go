@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
@@ -247,4 +248,32 @@ func fromLua(value lua.LValue) any {
 		return items
 	}
 	return nil
+}
+
+// dialAfter connects, after the address's delay, to a node in memory that answers with empty lists.
+func dialAfter(delays map[string]time.Duration) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, _, addr string) (net.Conn, error) {
+		select {
+		case <-time.After(delays[addr]):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+		client, node := net.Pipe()
+		go func() {
+			for in := bufio.NewReader(node); ; {
+				args, err := readRequest(in)
+				if err != nil {
+					return
+				}
+				var reply any = []any{}
+				if args[0] == "hello" {
+					reply = unknown("hello")
+				} else if args[0] == "ping" {
+					reply = "PONG"
+				}
+				_, _ = io.WriteString(node, resp(reply))
+			}
+		}()
+		return client, nil
+	}
 }

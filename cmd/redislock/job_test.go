@@ -16,21 +16,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheCommandInheritsAllDescriptorsAndNoOthers(t *testing.T) {
-	s, _, _ := serve(t)
-	const report = `for n in 3 4 5 6 7 8 9; do if (: >&$n) 2>/dev/null; then echo $n >&$n; fi; done`
-	require.Equal(t, "3\n4\n9\n", s.script(t, `$REDISLOCK run key -- sh -c "$0" 3>&1 4>&1 9>&1`, report).output(0))
-	require.Equal(t, "ours\n", s.script(t, `LISTEN_PID=$$ exec $REDISLOCK run key -- sh -c '[ $LISTEN_PID = $$ ] && echo ours$REDISLOCK_GATE'`).output(0))
-}
-
-func TestASignalReachesACommandThatIsStopped(t *testing.T) {
-	s, _, _ := serve(t)
-	p := s.start(t, "run", "key", "--", "sh", "-c", `trap 'exit 3' TERM; (kill -STOP $$; echo stopped) & while :; do sleep 0.05; done`)
-	require.Equal(t, "stopped", p.line())
-	p.signal(syscall.SIGTERM)
-	require.Equal(t, 3, p.code())
-}
-
 func TestLeadExitsOnlyAfterTerminationSignals(t *testing.T) {
 	s, _, client := serve(t)
 	for name, sig := range map[string]syscall.Signal{"HUP": syscall.SIGHUP, "QUIT": syscall.SIGQUIT, "TERM": syscall.SIGTERM} {
@@ -91,15 +76,6 @@ func TestTheConfigurationIsChangedOnlyOnRequestAndThatIsLogged(t *testing.T) {
 	require.NotEmpty(t, current())
 }
 
-func TestACommandIsNotTakenFromARelativeOrMissingPATH(t *testing.T) {
-	s, _, _ := serve(t)
-	dir := t.TempDir()
-	require.NoError(t, os.Symlink(shell, filepath.Join(dir, "sh")))
-	for setup, code := range map[string]int{`export PATH="$0"`: 0, "export PATH=.": codeCannotRun, "unset PATH": codeNotFound} {
-		s.script(t, `cd "$0"; `+setup+`; exec $REDISLOCK run key -- sh -c :`, dir).output(code)
-	}
-}
-
 // The lock is lost before its caller is told, and by then another has the key.
 func TestALockThatWasLostAtOnceIsNoConflict(t *testing.T) {
 	s, _, client := serve(t)
@@ -137,7 +113,7 @@ func TestATrysOwnGrantIsNoConflict(t *testing.T) {
 func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {
 	const setting = "notify-keyspace-events"
 	s, _, client := serve(t, "--"+setting, "Ex")
-	says(t, findings(t, s, 0)["keyspace events"], good, `lacks "Kge"`, "CONFIG SET notify-keyspace-events xEKge", "Another application")
+	says(t, findings(t, s, 0)["keyspace events"], levelOK, `lacks "Kge"`, "CONFIG SET notify-keyspace-events xEKge", "Another application")
 	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
 	s.output(t, codeNotAcquired, "run", "--keyspace-events", "auto", "--wait", "3s", "key", "--", "true")
 	require.Equal(t, "xE", client.ConfigGet(t.Context(), setting).Val()[setting])

@@ -43,3 +43,12 @@ func untilQ(parent context.Context) (context.Context, func()) {
 		_ = unix.IoctlSetTermios(in, setTermios, before)
 	}
 }
+
+// foreground returns the foreground process group of a terminal, or 0.
+func foreground(f *os.File) int {
+	group, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
+	if err != nil {
+		return 0
+	}
+	return group
+}

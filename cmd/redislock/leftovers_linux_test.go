@@ -102,7 +102,7 @@ func TestADaemonOutlivesOnlyASuccessOfRun(t *testing.T) {
 func TestADaemonEndsWithARedislockThatIsKilledWhileItWaits(t *testing.T) {
 	s, _, _ := serve(t)
 	path, gone := alive(t)
-	p := s.patiently(t, "run", "key", leaving(":", `exec setsid sh -c 'exec 9>"$0"; echo detached; sleep 100; :' "$0"`), path)
+	p := patiently(t, s, "run", "key", leaving(":", `exec setsid sh -c 'exec 9>"$0"; echo detached; sleep 100; :' "$0"`), path)
 	require.Equal(t, []string{"left", "detached"}, []string{p.line(), p.line()})
 	p.signal(syscall.SIGKILL)
 	ends(t, gone)

@@ -14,86 +14,35 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/redislock/redislock"
 	"github.com/spf13/cobra"
 )
 
-// These are redislock's own exit codes, as opposed to the command's. The first six are the closest matches in
-// sysexits.h; 126 to 128 follow the convention of shells.
-const (
-	codeUsage       = 64
-	codeUnreachable = 69
-	codeUnfinished  = 70 // the command succeeded, but a step that it left behind had to be terminated
-	codeOutput      = 74
-	codeNotAcquired = 75
-	codeLost        = 76
-	codeCannotRun   = 126
-	codeNotFound    = 127
-	codeSignal      = 128 // plus the signal's number
-	codeUnhealthy   = 1   // doctor found a problem
-)
-
 func main() {
-	switch os.Args[0] {
-	case guardName:
-		guard(os.Stdin)
-		return
-	case gateName:
-		gate(os.Args[1], os.Args[2:])
-		return
-	case relayName:
-		relay(os.Stdin, os.Stdout)
+	if runHelper() {
 		return
 	}
 	logging.Disable() // the client's log; the library's errors and log cover what matters
-	e := newApp(os.LookupEnv, os.Stdout, os.Stderr).execute(os.Args[1:])
-	if e.dies || e.signal == syscall.SIGINT && hasTerminal() {
-		dieOf(e.signal)
-	}
-	os.Exit(e.code)
+	endProcess(newApp(os.LookupEnv, os.Stdout, os.Stderr).execute(os.Args[1:]))
 }
-
-// An exit ends the process with a code. If err is nil, nothing is printed.
-type exit struct {
-	code   int
-	err    error
-	signal syscall.Signal // which ended the command or the wait, if any
-	dies   bool           // this process got that signal too, and is to die of it
-	usual  bool           // it is no fault, so --quiet prints nothing
-}
-
-func (e *exit) Error() string {
-	if e.err == nil {
-		return fmt.Sprintf("exit code %d", e.code)
-	}
-	return e.err.Error()
-}
-
-func (e *exit) Unwrap() error { return e.err }
 
 // app holds the state that all commands share.
 type app struct {
-	server  server
+	*printer
+	server  *server
 	prefix  string
-	json    bool
-	quiet   bool
 	signals *switchboard // nil until signals are caught
-	out     *output
-	errOut  *output
-	refused *exit // why help was not shown
-
-	logLevel slog.LevelVar // of the library's log
+	refused *exit        // why help was not shown
 }
 
 func newApp(env func(string) (string, bool), out, errOut io.Writer) *app {
-	return &app{server: server{env: env}, out: &output{to: out}, errOut: &output{to: errOut}}
+	return &app{printer: newPrinter(out, errOut), server: newServer(env)}
 }
 
 const overview = `Redislock runs commands while holding a lock in Redis, like flock across machines, and shows
@@ -182,7 +131,7 @@ func (a *app) execute(args []string) *exit {
 	if e.err != nil && !(a.quiet && e.usual) {
 		a.complain(e)
 	}
-	e.dies = a.signals != nil && a.signals.stoppedBy[e.signal]
+	e.dies = a.signals.wasStoppedBy(e.signal)
 	return e
 }
 
@@ -215,4 +164,33 @@ func withRemedy(err error) error {
 		return fmt.Errorf("%w; if the user may only use keys with a prefix, add --prefix", err)
 	}
 	return err
+}
+
+// connect returns a manager and a function that closes it and its clients. It sends nothing to Redis.
+func (a *app) connect(opts ...redislock.Option) (m *redislock.LockManager, closeAll func(), err error) {
+	clients, err := a.server.clients()
+	if err != nil {
+		return nil, nil, err
+	}
+	m, err = a.manager(clients, opts...)
+	if err != nil {
+		discard(clients...)
+		return nil, nil, failure(err)
+	}
+	return m, func() {
+		_ = m.Close() // anything it could not release expires with its lease
+		// Requests that still hang are about to fail, and the library would blame the closed client.
+		a.endLog()
+		discard(clients...)
+	}, nil
+}
+
+func (a *app) manager(clients []redis.UniversalClient, opts ...redislock.Option) (*redislock.LockManager, error) {
+	return a.server.manager(clients, append([]redislock.Option{a.log(), redislock.WithPrefix(a.prefix)}, opts...)...)
+}
+
+// catchSignals returns a context that ends with SIGINT and the like. The caller closes a.signals.
+func (a *app) catchSignals(parent context.Context) (ctx context.Context) {
+	ctx, a.signals = openSwitchboard(parent, a.printer)
+	return ctx
 }

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -229,8 +231,10 @@ func TestASlowRedisIsNoOutage(t *testing.T) {
 
 func TestNothingIsLoggedOnceTheManagerIsClosed(t *testing.T) {
 	s, server, _ := serve(t)
-	var log strings.Builder
-	a := newApp(lookup(nil), io.Discard, &log)
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	require.NoError(t, err)
+	defer log.Close()
+	a := newApp(lookup(nil), io.Discard, log)
 	require.NoError(t, a.rootCommand().ParseFlags([]string{"-u", string(s)}))
 	m, closeAll, err := a.connect()
 	require.NoError(t, err)
@@ -240,9 +244,9 @@ func TestNothingIsLoggedOnceTheManagerIsClosed(t *testing.T) {
 	defer server.Thaw()
 	closeAll()
 	require.Eventually(t, func() bool { return errors.Is(lock.Unlock(), redis.ErrClosed) }, within, 10*time.Millisecond)
-	a.errOut.mu.Lock()
-	defer a.errOut.mu.Unlock()
-	require.NotContains(t, log.String(), "client")
+	text, err := os.ReadFile(log.Name())
+	require.NoError(t, err)
+	require.NotContains(t, string(text), "client")
 }
 
 func TestWhatATryMakesOfTheAnswersAfterAnOutage(t *testing.T) {

@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"io"
 	"slices"
 	"strings"
 	"syscall"
@@ -69,14 +70,6 @@ func TestKeysOfAnyBytesAndLengthStayDistinctAndHarmless(t *testing.T) {
 	require.NotEqual(t, narrowed(long+"1", 30), narrowed(long+"2", 30))
 }
 
-func TestColumnsLineUpWhenTheLastIsEmpty(t *testing.T) {
-	table := newTable("ID", "NOTE")
-	table.row("3f0c9a51b2d7", "")
-	var out bytes.Buffer
-	table.print(&out)
-	require.Equal(t, "ID            NOTE\n3f0c9a51b2d7\n", out.String())
-}
-
 type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
@@ -98,4 +91,15 @@ func TestUsageErrorsHonorTheJSONFlag(t *testing.T) {
 		require.Equal(t, codeUsage, code)
 		require.Regexp(t, `^\{"error":".+","code":64\}\n$`, text)
 	}
+}
+
+func TestWarningNamesAParameterOfTheURL(t *testing.T) {
+	_, server, _ := serve(t)
+	var log strings.Builder
+	a := newApp(lookup(nil), io.Discard, &log)
+	require.NoError(t, a.rootCommand().ParseFlags([]string{"--sentinel", "main", "-u", "redis://" + server.Addr + "?read_timeout=2s"}))
+	_, closeAll, err := a.connect()
+	require.NoError(t, err)
+	closeAll()
+	require.Regexp(t, "this Sentinel client may miss a failover.*: remove read_timeout", log.String())
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"errors"
-	"strings"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -36,12 +35,4 @@ func (p *polling) with(opts ...redislock.Option) []redislock.Option {
 		return append(opts, redislock.WithPolling(time.Duration(p.duration)))
 	}
 	return opts
-}
-
-// flagForPolling returns what to add to a message of the library that recommends WithPolling.
-func flagForPolling(message string) string {
-	if strings.Contains(message, "use WithPolling") {
-		return " (here: --poll 100ms)"
-	}
-	return ""
 }

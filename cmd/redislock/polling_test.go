@@ -20,7 +20,7 @@ func TestPollingWorksWithoutSubscribeOrTimeInScripts(t *testing.T) {
 	plain := s.start(t, "run", "key", "true")
 	plain.output(codeUnreachable)
 	require.Contains(t, plain.errOut.String(), "--poll")
-	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], good)
+	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], levelOK)
 
 	const job = "echo $REDISLOCK_TOKEN; exec sleep 600"
 	token := func(p *process) int64 {

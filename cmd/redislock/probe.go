@@ -34,16 +34,15 @@ type mistake struct {
 func (m *mistake) Error() string { return m.addr + " " + m.text }
 
 // probe fails if the settings do not fit so many of the servers that locks cannot work.
-func (a *app) probe(ctx context.Context, limit time.Duration) error {
-	s := &a.server
+func (s *server) probe(ctx context.Context, limit time.Duration, warn func(error)) error {
 	mistakes, hopeless := s.mistakes(ctx, s.nodes, s.needed(), limit)
 	if ctx.Err() != nil {
-		return failure(context.Cause(ctx))
+		return context.Cause(ctx)
 	}
 	var all []error
 	for _, m := range mistakes {
 		if all = append(all, m); !hopeless {
-			a.warn(m)
+			warn(m)
 		}
 	}
 	if hopeless {
@@ -327,4 +326,28 @@ func speaksTLS(ctx context.Context, addr string) bool {
 	}
 	_, unverified := errors.AsType[*tls.CertificateVerificationError](err)
 	return unverified
+}
+
+// addressOf returns the address of a server. A client of Sentinel has none in its options.
+func (s *server) addressOf(ctx context.Context, node *redis.Client) string {
+	if s.failover == nil {
+		return node.Options().Addr
+	}
+	for _, options := range s.nodes {
+		sentinel := redis.NewSentinelClient(forOneRequest(options))
+		addr, err := sentinel.GetMasterAddrByName(ctx, s.sentinel).Result()
+		discard(sentinel)
+		if err == nil && len(addr) == 2 {
+			return net.JoinHostPort(addr[0], addr[1])
+		}
+	}
+	return s.sentinel
+}
+
+func isDenied(err error) bool { return isAnswer(err) && strings.Contains(err.Error(), "NOPERM") }
+
+// isAnswer reports whether err is a reply from Redis rather than a network error.
+func isAnswer(err error) bool {
+	_, ok := errors.AsType[redis.Error](err)
+	return ok
 }

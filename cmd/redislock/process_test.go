@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -25,9 +26,10 @@ import (
 // The tests run the command as processes of its own, which are this very program.
 const asCommand = "REDISLOCK_TEST_AS_COMMAND"
 
-func TestMain(m *testing.M) {
-	if os.Args[0] == guardName || os.Args[0] == gateName || os.Args[0] == relayName || os.Getenv(asCommand) != "" {
-		main()
+// testMain runs the tests, or command if a test has started this process.
+func testMain(m *testing.M, command func()) {
+	if strings.HasPrefix(os.Args[0], "redislock-") || os.Getenv(asCommand) != "" { // a job's helpers have such names
+		command()
 		return
 	}
 	// Started by nohup, this process ignores SIGHUP, and so would those that it starts.
@@ -159,13 +161,6 @@ func (p *process) code() int {
 func (s site) output(t *testing.T, code int, args ...string) string {
 	t.Helper()
 	return s.start(t, args...).output(code)
-}
-
-// here runs redislock in this process, with only these variables, and returns its exit code and all that it printed.
-func here(env map[string]string, args ...string) (int, string) {
-	var out, errOut bytes.Buffer
-	code := newApp(lookup(env), &out, &errOut).execute(args).code
-	return code, out.String() + errOut.String()
 }
 
 func lookup(env map[string]string) func(string) (string, bool) {

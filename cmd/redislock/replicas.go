@@ -4,13 +4,9 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"os"
-	"slices"
 	"strconv"
 	"time"
 
-	"github.com/redislock/redislock"
 	"github.com/spf13/pflag"
 )
 
@@ -19,8 +15,6 @@ type replication struct {
 	n       int // 0 if acquisitions wait for no replica
 	timeout time.Duration
 }
-
-const replicasHelp = "take a lock only once this many replicas have confirmed it: one fewer than each master has (default: wait for none)"
 
 var errReplicas = errors.New("must be a whole number, 1 or more")
 
@@ -45,24 +39,4 @@ func (r *replication) fit(readTimeout time.Duration) {
 	if readTimeout > 0 {
 		r.timeout = readTimeout / 2
 	}
-}
-
-// unconfirmed returns the failure of a call that ended with ErrNotAcquired although it saw no other holder, or else nil.
-// While a call waits for replicas it has the key, so a wait that ends just then may find itself as the holder.
-func (r *replication) unconfirmed(err error) error {
-	held, taken := errors.AsType[*redislock.HeldError](err)
-	if !r.on() || taken && !slices.ContainsFunc(held.Info.Holders, isThisProcess) {
-		return nil
-	}
-	if taken {
-		err = errors.New("its turn had come, but --wait ended before the replicas answered")
-	}
-	return &exit{code: codeUnreachable, err: fmt.Errorf("the lock was not confirmed as --replicas %d requires: %w", r.n, reasonOf(err))}
-}
-
-// isThisProcess recognizes this process before it has written its note. A holder that has written one is another,
-// even with the same host and process ID, as in the containers of a pod.
-func isThisProcess(p redislock.Party) bool {
-	host, _ := os.Hostname()
-	return p.PID == os.Getpid() && p.Host == host && p.Note["run"] == ""
 }

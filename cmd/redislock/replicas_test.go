@@ -3,15 +3,12 @@
 package main
 
 import (
-	"io"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
-
-	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock/internal/testsupport/redistest"
+	"github.com/stretchr/testify/require"
 )
 
 func TestBadReplicasAreAUsageError(t *testing.T) {
@@ -24,20 +21,6 @@ func TestBadReplicasAreAUsageError(t *testing.T) {
 			code, text := here(env, strings.Fields(strings.Replace(command, "FLAGS", flags, 1))...)
 			require.Equal(t, codeUsage, code, text)
 			require.Contains(t, text, want)
-		}
-	}
-}
-
-func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
-	t.Parallel()
-	for _, topology := range []string{"", "--cluster", "--sentinel main"} {
-		for query, want := range map[string]time.Duration{
-			"": 500 * time.Millisecond, "?read_timeout=-1": 500 * time.Millisecond, "?read_timeout=200ms": 100 * time.Millisecond, "?read_timeout=4s": 2 * time.Second,
-		} {
-			a := newApp(lookup(nil), io.Discard, io.Discard)
-			require.NoError(t, a.rootCommand().ParseFlags(strings.Fields(topology+" -u redis://host.test"+query)))
-			require.NoError(t, a.server.resolve())
-			require.Equal(t, want, a.server.replicas.timeout, topology+query)
 		}
 	}
 }

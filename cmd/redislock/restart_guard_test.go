@@ -21,13 +21,13 @@ import (
 func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	s, _, client := serve(t)
 	require.NotContains(t, findings(t, s, 0), "restart guard")
-	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], good, "no manager has checked")
+	says(t, findings(t, s, 0, "--restart-guard", "1h")["restart guard"], levelOK, "no manager has checked")
 	require.NoError(t, client.Set(t.Context(), "redislock:history", "predecessor 1", 0).Err())
-	says(t, findings(t, s, 0)["restart guard"], warning, "no manager has checked")
+	says(t, findings(t, s, 0)["restart guard"], levelWarning, "no manager has checked")
 
 	waiter := s.start(t, "run", "--restart-guard", "1h", "key", "true")
 	eventually(t, func() bool { return strings.Contains(s.output(t, 0, "ls"), "restart guard") }, "the caller is shown as held back")
-	says(t, findings(t, s, 0)["restart guard"], warning, "held back for another")
+	says(t, findings(t, s, 0)["restart guard"], levelWarning, "held back for another")
 	require.Contains(t, s.output(t, 0, "inspect", "key"), "kept for a caller that waits; the restart guard holds new locks back")
 	require.Contains(t, s.output(t, 0, "inspect", "other"), "free; the restart guard holds new locks back")
 	limited := s.start(t, "run", "--wait", "1s", "--quiet", "-E", "0", "--restart-guard", "1h", "other", "true")
@@ -39,7 +39,7 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 
 	require.NoError(t, client.FlushAll(t.Context()).Err())
 	require.Equal(t, "ran\n", s.output(t, 0, "try", "--restart-guard", "5s", "--ttl", "5s", "key", "echo", "ran"), "a try waits out the pause")
-	says(t, findings(t, s, 0)["restart guard"], good, "no restart, flush or failover for")
+	says(t, findings(t, s, 0)["restart guard"], levelOK, "no restart, flush or failover for")
 	s.output(t, codeUsage, "run", "--restart-guard", "1s", "key", "true") // below the TTL
 }
 
@@ -135,7 +135,7 @@ func TestTryInThePauseDoesNotRepeatAJob(t *testing.T) {
 
 func TestDoctorFindsThatTheRestartGuardCannotWork(t *testing.T) {
 	s, _, _ := serve(t, "--rename-command", "INFO", "")
-	says(t, findings(t, s, codeUnhealthy, "--restart-guard", "30s")["restart guard"], bad, "+info")
+	says(t, findings(t, s, codeUnhealthy, "--restart-guard", "30s")["restart guard"], levelProblem, "+info")
 }
 
 // A promoted replica has one replica fewer than its predecessor had, and must still take writes.
@@ -149,11 +149,11 @@ func TestDoctorAsksForNoMoreReplicasThanAFailoverLeaves(t *testing.T) {
 		return strings.Count(client.Info(t.Context(), "replication").Val(), "state=online") == 2
 	}, time.Minute, 10*time.Millisecond)
 	s.output(t, 0, "run", "--restart-guard", "5s", "--ttl", "5s", "key", "true")
-	with := func(needed string) finding {
+	with := func(needed string) reported {
 		require.NoError(t, client.ConfigSet(t.Context(), "min-replicas-to-write", needed).Err())
 		return findings(t, s, 0)["restart guard"]
 	}
-	says(t, with("0"), warning, "beside its successor", "one less than the number of replicas")
-	says(t, with("1"), good)
-	says(t, with("2"), warning, "no lock can be acquired or renewed")
+	says(t, with("0"), levelWarning, "beside its successor", "one less than the number of replicas")
+	says(t, with("1"), levelOK)
+	says(t, with("2"), levelWarning, "no lock can be acquired or renewed")
 }

@@ -3,9 +3,13 @@
 package main
 
 import (
+	"strings"
 	"testing"
+	"time"
 
+	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
 
@@ -22,4 +26,40 @@ func TestNoClientAsksForMaintenanceNotifications(t *testing.T) {
 		require.NotNil(t, config, name)
 		require.Equal(t, maintnotifications.ModeDisabled, config.Mode, name)
 	}
+}
+
+func TestURLIsTreatedAsAKeyOnlyIfAServerIsGiven(t *testing.T) {
+	t.Parallel()
+	require.Error(t, (&server{env: lookup(nil)}).refuseAsKey("redis://db"))
+	require.NoError(t, (&server{env: lookup(nil)}).refuseAsKey("redis:backup"))
+	require.NoError(t, (&server{env: lookup(nil), urls: []string{"db"}}).refuseAsKey("redis://db"))
+}
+
+func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
+	t.Parallel()
+	for _, topology := range []string{"", "--cluster", "--sentinel main"} {
+		for query, want := range map[string]time.Duration{
+			"": 500 * time.Millisecond, "?read_timeout=-1": 500 * time.Millisecond, "?read_timeout=200ms": 100 * time.Millisecond, "?read_timeout=4s": 2 * time.Second,
+		} {
+			s, err := resolved(t, nil, strings.Fields(topology+" -u redis://host.test"+query)...)
+			require.NoError(t, err)
+			require.Equal(t, want, s.replicas.timeout, topology+query)
+		}
+	}
+}
+
+func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
+	t.Parallel()
+	sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
+	for flags, cluster := range map[string]bool{"": false, " --failover-cluster": true, "?route_randomly=true": true} {
+		s := parsed(t, nil, strings.Fields("--sentinel "+sentinels.Name+" -u "+sentinels.Addrs()[0]+flags)...)
+		clients, err := s.clients()
+		require.NoError(t, err)
+		_, is := clients[0].(*redis.ClusterClient)
+		require.Equal(t, cluster, is, flags)
+		require.Equal(t, []any{time.Second, -1}, []any{s.failover.ReadTimeout, s.failover.MaxRetries}, "to get past a silent sentinel")
+		require.NoError(t, clients[0].Set(t.Context(), "key", flags, 0).Err())
+		discard(clients...)
+	}
+	nowhere(t).output(t, codeUsage, "--failover-cluster", "ls")
 }

@@ -5,25 +5,16 @@ package main
 import (
 	"encoding/json"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
 
 // These tests run the command as cron, systemd and a restricted Redis user do.
-
-func awaitWaiter(t *testing.T, client *redis.Client, key string) {
-	t.Helper()
-	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{"+key+"}").Val() == 1 }, "it waits")
-}
 
 func TestExitsWithTheSignalThatStoppedIt(t *testing.T) {
 	s, _, client := serve(t)
@@ -99,7 +90,7 @@ func readmeLine(t *testing.T, start string) (limit, call string) {
 }
 
 // fromReadme runs a line with echo as the job. It leaves out GNU's timeout, which not every system has.
-func (s site) fromReadme(t *testing.T, start string) *process {
+func fromReadme(t *testing.T, s site, start string) *process {
 	t.Helper()
 	_, call := readmeLine(t, start)
 	return s.script(t, "exec "+call+"echo ran")
@@ -110,13 +101,13 @@ func TestReadmeCrontabAndSystemdUnitWork(t *testing.T) {
 	require.NoError(t, client.MSet(t.Context(), "nightly-backup", "a neighbour's", "reindex", "a neighbour's", "scheduler", "a neighbour's").Err())
 	database := site(inReadme(t, `REDIS_URL=redis://db:6379(.*)`)[1])
 	for _, want := range []string{"ran\n", ""} { // the second machine's clock is a little behind
-		p := (s + database).fromReadme(t, nightly)
+		p := fromReadme(t, s+database, nightly)
 		require.Equal(t, want, p.output(0))
 		require.Empty(t, p.errOut.String(), "cron would mail it")
 	}
-	require.Equal(t, "ran\n", (s+"/9").fromReadme(t, nightly).output(0), "another environment gets its run")
+	require.Equal(t, "ran\n", fromReadme(t, s+"/9", nightly).output(0), "another environment gets its run")
 	for _, line := range []string{retried, retried, unit} {
-		require.Equal(t, "ran\n", s.fromReadme(t, line).output(0))
+		require.Equal(t, "ran\n", fromReadme(t, s, line).output(0))
 	}
 }
 
@@ -130,29 +121,16 @@ func TestAJobThatIsStoppedBeforeItsTurnIsNoSuccess(t *testing.T) {
 		p.signal(syscall.SIGTERM)
 		require.Empty(t, p.output(codeSignal+int(syscall.SIGTERM)), key)
 	}
-	stop("shop:prod:reindex", func() *process { return s.fromReadme(t, retried) })
-	stop("shop:prod:scheduler", func() *process { return s.fromReadme(t, unit) })
+	stop("shop:prod:reindex", func() *process { return fromReadme(t, s, retried) })
+	stop("shop:prod:scheduler", func() *process { return fromReadme(t, s, unit) })
 	stop("key", func() *process { return s.start(t, "run", "-q", "-E", "0", "--wait", "1h", "key", "echo", "ran") })
-}
-
-// documentedUser pastes the ACL command of the manual into redis-cli, and returns the site of that user.
-func documentedUser(t *testing.T, server *redistest.Server) site {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/redis.md")
-	require.NoError(t, err)
-	cli := exec.Command("redis-cli", "-u", "redis://"+server.Addr)
-	cli.Stdin = strings.NewReader(regexp.MustCompile("ACL SETUSER locker [^`]*").FindString(string(page)))
-	said, err := cli.CombinedOutput()
-	require.NoError(t, err)
-	require.Equal(t, "OK\n", string(said))
-	return site("redis://locker:secret@" + server.Addr)
 }
 
 func TestDocumentedACLUserWorks(t *testing.T) {
 	_, server, client := serve(t)
 	s := documentedUser(t, server)
-	says(t, findings(t, s, 0)["handover"], warning, "--prefix")
-	says(t, findings(t, s, 0, "--prefix", "app:")["handover"], good)
+	says(t, findings(t, s, 0)["handover"], levelWarning, "--prefix")
+	says(t, findings(t, s, 0, "--prefix", "app:")["handover"], levelOK)
 
 	file := filepath.Join(t.TempDir(), "done")
 	old := s.start(t, "run", "--ttl", "3m", "--grace", "1m", "app:key", "--", "sh", "-c",
@@ -203,17 +181,6 @@ func TestLeaderIsShownAsOneWithTheBasicRights(t *testing.T) {
 	require.Regexp(t, `app:key +leader `, s.output(t, 0, "ls"))
 	top := s.start(t, "--json", "top", "--every", "100ms")
 	eventually(t, func() bool { return strings.Contains(top.line(), `"leader":true`) }, "top shows the leader")
-}
-
-// The containers of a pod share a host name, and may give redislock the same process ID.
-func TestHolderWithThePIDOfAnOuterRunIsWaitedFor(t *testing.T) {
-	host, err := os.Hostname()
-	require.NoError(t, err)
-	t.Setenv(runsVariable, "7-OUTERMOST 1-OUTER")
-	for run, want := range map[string]bool{"1-OUTER": true, "1-NEIGHBOR": false} {
-		require.Equal(t, want, isOuter(redislock.Party{Host: host, PID: 1, Note: map[string]string{"by": "redislock run", "run": run}}), run)
-	}
-	require.False(t, isOuter(redislock.Party{Host: host, PID: 1}), "it is a service")
 }
 
 func TestDataOfAnApplicationIsNotShownAsAHeldLock(t *testing.T) {

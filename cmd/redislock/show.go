@@ -218,10 +218,10 @@ func (a *app) looking(parent context.Context, look func(context.Context, *redisl
 		return err
 	}
 	defer closeAll()
-	ctx, signals := a.openSwitchboard(parent)
-	defer signals.close()
-	if err := a.probe(ctx, probeWithin); err != nil {
-		return err
+	ctx := a.catchSignals(parent)
+	defer a.signals.close()
+	if err := a.server.probe(ctx, probeWithin, a.warn); err != nil {
+		return failure(err)
 	}
 	return failure(look(ctx, m))
 }

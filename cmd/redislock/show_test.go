@@ -64,56 +64,6 @@ func TestHolderAndWaitersAreShown(t *testing.T) {
 	require.Equal(t, codeSignal+int(syscall.SIGINT), watch.code())
 }
 
-// findings runs doctor, and returns what it says, by check.
-func findings(t *testing.T, s site, code int, args ...string) map[string]finding {
-	t.Helper()
-	all := make(map[string]finding)
-	for line := range strings.Lines(s.output(t, code, append([]string{"--json", "doctor"}, args...)...)) {
-		var f finding
-		require.NoError(t, json.Unmarshal([]byte(line), &f))
-		if before, ok := all[f.Check]; !ok || before.Level == good {
-			all[f.Check] = f
-		}
-	}
-	return all
-}
-
-func TestDoctorFindsNothingWrongWithAGoodServer(t *testing.T) {
-	s, _, client := serve(t, "--appendonly", "yes", "--appendfsync", "always", "--notify-keyspace-events", "KA")
-	all := findings(t, s, 0)
-	require.Len(t, all, 13)
-	for _, f := range all {
-		require.Equal(t, good, f.Level, "%+v", f)
-	}
-	for _, key := range client.Keys(t.Context(), "*").Val() {
-		require.Regexp(t, `^redislock:(fence$|manager:)`, key, "it leaves nothing else")
-	}
-	require.Contains(t, s.output(t, 0, "doctor"), "ok")
-}
-
-func TestDoctorReportsProblems(t *testing.T) {
-	s, server, client := serve(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
-	all := findings(t, s, codeUnhealthy)
-	require.Equal(t, bad, all["eviction"].Level)
-	require.Equal(t, warning, all["persistence"].Level)
-	require.Contains(t, all["keyspace events"].Text, "notify-keyspace-events Kgxe")
-	require.Empty(t, client.ConfigGet(t.Context(), "notify-keyspace-events").Val()["notify-keyspace-events"], "it changes nothing")
-
-	acl := func(rules ...any) {
-		require.NoError(t, client.Do(t.Context(), append([]any{"ACL", "SETUSER", "valkey", "reset", "on", ">secret"}, rules...)...).Err())
-	}
-	s = site("redis://valkey:secret@" + server.Addr) // since Redis 7.2, a refusal has this name, and so the word "key"
-	acl("~*", "&*", "+@all", "-zadd", "-evalsha", "-hset", "-info")
-	all = findings(t, s, codeUnhealthy)
-	require.Equal(t, "the user lacks +zadd +evalsha", all["rights"].Text)
-	require.Equal(t, bad, all["handover"].Level)
-	require.Contains(t, all["information"].Text, "NOPERM")
-	acl("~app:*", "&*", "+@all")
-	require.Equal(t, "the user lacks ~redislock:* ~x", findings(t, s, codeUnhealthy, "--key", "x")["rights"].Text)
-	acl("~app:*", "~redislock:*", "&redislock:*", "+@all")
-	require.Equal(t, good, findings(t, s, codeUnhealthy, "--key", "app:x")["handover"].Level)
-}
-
 func TestTopologies(t *testing.T) {
 	t.Parallel()
 	s := nowhere(t) // which --url overrides
@@ -123,7 +73,7 @@ func TestTopologies(t *testing.T) {
 		require.Contains(t, s.output(t, 0, append(args, "inspect", "key")...), "free")
 		require.Empty(t, s.output(t, 0, append(args, "--json", "ls")...))
 		all := findings(t, s, 0, args...)
-		require.Equal(t, good, all["handover"].Level, "%+v", all)
+		require.Equal(t, levelOK, all["handover"].Level, "%+v", all)
 		require.Contains(t, all["role"].Text, role)
 		require.Contains(t, all["role"].Server, "127.0.0.1:")
 	}
@@ -147,21 +97,4 @@ func TestTopologies(t *testing.T) {
 		check(t, "replicas (1)", args...)
 		check(t, "replicas (1)", append(args, "--failover-cluster")...)
 	})
-}
-
-type countingWriter int
-
-func (w *countingWriter) Write(b []byte) (int, error) {
-	*w++
-	return len(b), nil
-}
-
-func TestLongTableOutputIsBuffered(t *testing.T) {
-	table := newTable("KEY", "HOLDER")
-	for range 1000 {
-		table.row("key", "holder")
-	}
-	var writes countingWriter
-	table.print(&writes)
-	require.Less(t, int(writes), 10)
 }

@@ -3,10 +3,7 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"io"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,34 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 )
-
-// dialAfter connects, after the address's delay, to a node in memory that answers with empty lists.
-func dialAfter(delays map[string]time.Duration) dialFunc {
-	return func(ctx context.Context, _, addr string) (net.Conn, error) {
-		select {
-		case <-time.After(delays[addr]):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-		client, node := net.Pipe()
-		go func() {
-			for in := bufio.NewReader(node); ; {
-				args, err := readRequest(in)
-				if err != nil {
-					return
-				}
-				var reply any = []any{}
-				if args[0] == "hello" {
-					reply = unknown("hello")
-				} else if args[0] == "ping" {
-					reply = "PONG"
-				}
-				_, _ = io.WriteString(node, resp(reply))
-			}
-		}()
-		return client, nil
-	}
-}
 
 func TestOnlyQuestionsForAnyNodeSkipASilentOne(t *testing.T) {
 	const never, slow = time.Hour, 4 * time.Second

@@ -80,7 +80,7 @@ type reading struct {
 }
 
 func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string, b board) error {
-	onScreen := isTerminal(a.out) && !a.json
+	onScreen := a.out.isTerminal() && !a.json
 	if onScreen {
 		// Switch to the alternate screen, hide the cursor and cut long lines; then restore all three.
 		fmt.Fprint(a.out, "\x1b[?1049h\x1b[?25l\x1b[?7l")

@@ -19,10 +19,6 @@ import (
 // This file answers mistakes on the command line. Any argument may be a password in the wrong place, so these errors
 // never repeat one, as those of cobra and pflag do.
 
-func usage(format string, args ...any) *exit {
-	return &exit{code: codeUsage, err: fmt.Errorf(format, args...)}
-}
-
 var errHelpWithArguments = usage("-h and --help take no other arguments, and nothing was done: " +
 	"name a host with --url HOST:PORT, and put -- before a command")
 
@@ -124,12 +120,7 @@ func arguments(least, most int) cobra.PositionalArgs {
 	}
 }
 
-var (
-	serverURL  = regexp.MustCompile(`(?i)\b(rediss?|valkeys?|unix)://`)
-	withSecret = regexp.MustCompile(`(?is)\b(rediss?|valkeys?|unix)://.*(@|password=)`)
-
-	errURLAsArgument = usage("an argument is the URL of a server: pass that with --url, or in REDIS_URL")
-)
+var withSecret = regexp.MustCompile(`(?is)\b(rediss?|valkeys?|unix)://.*(@|password=)`)
 
 // refuseURLs fails if an argument or the value of another flag than --url is a server's URL with a password. It would
 // end up in messages, or in Redis for all to see.

@@ -3,29 +3,12 @@
 package main
 
 import (
+	"math/rand/v2"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
-
-func TestDurationFormats(t *testing.T) {
-	t.Parallel()
-	const day = 24 * time.Hour
-	for text, want := range map[string]time.Duration{
-		"0": 0, "30": 30 * time.Second, "0.5": 500 * time.Millisecond, ".25": 250 * time.Millisecond, "30 s": 30 * time.Second, "30S": 30 * time.Second,
-		"5min": 5 * time.Minute, "2 hours": 2 * time.Hour, "1h30m": 90 * time.Minute, "1h 30m": 90 * time.Minute, "1.5h": 90 * time.Minute,
-		"1d": day, "1d12h": 36 * time.Hour, "1w": 7 * day, "500ms": 500 * time.Millisecond, "+1µs": time.Microsecond, "\"30\"\r": 30 * time.Second,
-	} {
-		var d duration
-		require.NoError(t, d.Set(text), text)
-		require.Equal(t, want, time.Duration(d), text)
-	}
-	for _, text := range []string{"", "s", "-1", "-1s", "1h30", "1 2", "1,5", "1:30", "1M", "1y", "1e3", "999999d", "soon"} {
-		require.ErrorIs(t, new(duration).Set(text), errDuration, text)
-	}
-}
 
 func TestCommandLineParsing(t *testing.T) {
 	s, _, client := serve(t)
@@ -126,9 +109,25 @@ func TestCommandLineParsing(t *testing.T) {
 	}
 }
 
-func TestURLIsTreatedAsAKeyOnlyIfAServerIsGiven(t *testing.T) {
+func TestMisplacedPasswordIsNotPrinted(t *testing.T) {
 	t.Parallel()
-	require.Error(t, (&server{env: lookup(nil)}).refuseAsKey("redis://db"))
-	require.NoError(t, (&server{env: lookup(nil)}).refuseAsKey("redis:backup"))
-	require.NoError(t, (&server{env: lookup(nil), urls: []string{"db"}}).refuseAsKey("redis://db"))
+	env, r := map[string]string{"REDIS_URL": string(nowhere(t))}, rand.New(rand.NewPCG(3, 4))
+	for _, line := range []string{
+		"URL", "URL ls", "ls URL", "top URL", "serve URL", "doctor URL", "inspect URL", "inspect key URL", "watch URL", "break key URL",
+		"run URL -- true", "run URL key -- true", "run key URL -- true", "run key -- URL", "lead URL true", "help URL", "completion bash URL",
+		"-url=URL ls", "ls -url=URL", "ls --uri=URL", "ls --URL", "ls ---URL", "ls -URL", "ls --sentinel URL", "ls --cluster=URL", "ls --cacert URL",
+		"top --sort URL", "top --rows URL", "serve --listen URL", "doctor --key URL", "run key --ttl URL -- true", "break --reason URL key",
+		"-aPW ls", "ls -aPW", "-a PW ls", "ls -a PW", "ls --pass=PW", "--password PW ls", "run key -aPW -- true", "run -naPW key true", "xPW", "doctor xPW",
+		"ls --tls --cert xPW", "top --sort=PW", "run --keyspace-events=PW key true",
+	} {
+		for range 10 {
+			password, args := newSecret(r), strings.Fields(line)
+			for i := range args {
+				args[i] = strings.NewReplacer("URL", "redis://:"+password.text+"@db.test:7001", "PW", password.text).Replace(args[i])
+			}
+			code, text := here(env, args...)
+			require.Equal(t, codeUsage, code, "%q: %s", args, text)
+			password.notIn(t, text, args)
+		}
+	}
 }

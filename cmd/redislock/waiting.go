@@ -63,7 +63,7 @@ func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (cont
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for isTerminal(w.app.errOut) || os.Getenv(runsVariable) != "" {
+		for w.app.errOut.isTerminal() || os.Getenv(runsVariable) != "" {
 			select {
 			case <-ctx.Done():
 				return
@@ -82,7 +82,7 @@ func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (cont
 
 // look asks a few times, because a holder writes its name and its note only after it has got the lock.
 func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
-	told := !isTerminal(w.app.errOut)
+	told := !w.app.errOut.isTerminal()
 	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 5 * time.Second} {
 		select {
 		case <-ctx.Done():
