@@ -13,6 +13,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 )
 
 // This file turns what people type for a server into a URL that go-redis reads in one way only.
@@ -38,7 +40,7 @@ var (
 
 // parseAddress reads a URL, host:port, a host, or the path of a socket. The result has a scheme that go-redis knows.
 func parseAddress(text string) (*url.URL, error) {
-	text = unwrap(text)
+	text = value.Unwrap(text)
 	if ip, err := netip.ParseAddr(text); err == nil && ip.Is6() && ip.IsLoopback() {
 		text = "[" + text + "]"
 	}

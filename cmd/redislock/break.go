@@ -18,6 +18,9 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/spf13/cobra"
 )
@@ -54,7 +57,7 @@ the meantime, the new holder keeps the lock. Break also ends a minimum hold.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&b.reason, "reason", "", "the reason given to the holder")
-	durationVar(flags, &b.grace, "grace", "", 0, "how long the key stays taken, unless the holder finishes sooner (default: for run and lead, their --grace and 1s; 5s for a leader; else 0)")
+	value.DurationVar(flags, &b.grace, "grace", "", 0, "how long the key stays taken, unless the holder finishes sooner (default: for run and lead, their --grace and 1s; 5s for a leader; else 0)")
 	flags.BoolVarP(&b.sure, "yes", "y", false, "do not ask for confirmation")
 	return cmd
 }
@@ -79,11 +82,11 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 	if err != nil {
 		return err
 	}
-	question := fmt.Sprintf("Take %s away from %s?", shown(b.key), called(holder))
-	done := fmt.Sprintf("%s was taken away from %s", shown(b.key), called(holder))
+	question := fmt.Sprintf("Take %s away from %s?", output.Shown(b.key), called(holder))
+	done := fmt.Sprintf("%s was taken away from %s", output.Shown(b.key), called(holder))
 	if holder.ID == info.MinHoldID {
-		question = fmt.Sprintf("End the minimum hold of %s?", shown(b.key))
-		done = fmt.Sprintf("the minimum hold of %s was ended", shown(b.key))
+		question = fmt.Sprintf("End the minimum hold of %s?", output.Shown(b.key))
+		done = fmt.Sprintf("the minimum hold of %s was ended", output.Shown(b.key))
 	}
 	if !b.sure {
 		a.show(info)
@@ -103,16 +106,16 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 	if err := m.Break(ctx, key, holder.ID, opts...); err != nil {
 		return err
 	}
-	if a.json {
-		a.print(a.out, struct {
+	if a.JSON {
+		a.Print(a.Out, struct {
 			survey.Key
 			Broken survey.Party `json:"broken"`
 			Reason string       `json:"reason,omitempty"`
 		}{survey.KeyOf(b.key), survey.Parties([]redislock.Party{holder})[0], b.reason})
 		return nil
 	}
-	if !a.quiet {
-		fmt.Fprintln(a.out, done)
+	if !a.Quiet {
+		fmt.Fprintln(a.Out, done)
 	}
 	return nil
 }
@@ -129,18 +132,18 @@ func (b breaking) holder(info redislock.Info) (redislock.Party, error) {
 	switch {
 	case b.id != "" && len(info.Holders) > 0 && !holderID.MatchString(b.id):
 		p := info.Holders[max(0, slices.IndexFunc(info.Holders, func(p redislock.Party) bool { return number(p.PID) == b.id }))]
-		return redislock.Party{}, &exit{code: codeNotAcquired, err: fmt.Errorf(
+		return redislock.Party{}, &exit.Error{Code: exit.NotAcquired, Err: fmt.Errorf(
 			"the second argument is not an ID, as in the column ID of redislock inspect: that of %s is %s", called(p), p.ID)}
 	case b.id != "":
 		return redislock.Party{ID: b.id}, nil // a holder beyond those listed, or one that has gone
 	case info.MinHoldID != "":
 		return redislock.Party{ID: info.MinHoldID}, nil
 	case !info.Free && len(info.Holders) == 0:
-		return redislock.Party{}, &exit{code: codeNotAcquired, err: errors.New("nobody holds the key: it is " + nobody(info))}
+		return redislock.Party{}, &exit.Error{Code: exit.NotAcquired, Err: errors.New("nobody holds the key: it is " + nobody(info))}
 	case len(info.Holders) > 1:
-		return redislock.Party{}, usage("the key has %d holders: name one by its ID (see redislock inspect)", len(info.Holders))
+		return redislock.Party{}, exit.Usagef("the key has %d holders: name one by its ID (see redislock inspect)", len(info.Holders))
 	}
-	return redislock.Party{}, &exit{code: codeNotAcquired, err: errors.New("nobody holds the key")}
+	return redislock.Party{}, &exit.Error{Code: exit.NotAcquired, Err: errors.New("nobody holds the key")}
 }
 
 func called(p redislock.Party) string {
@@ -148,17 +151,17 @@ func called(p redislock.Party) string {
 	case p.Foreign:
 		return "another program"
 	case p.Owner == "":
-		return shown(p.ID)
+		return output.Shown(p.ID)
 	}
-	return fmt.Sprintf("%s (host %s, pid %s)", shown(p.Owner), shown(p.Host), number(p.PID))
+	return fmt.Sprintf("%s (host %s, pid %s)", output.Shown(p.Owner), output.Shown(p.Host), number(p.PID))
 }
 
 // confirm asks whether to proceed. No answer counts as no.
 func (a *app) confirm(ctx context.Context, b breaking, question string) error {
-	if a.json {
-		a.print(a.errOut, map[string]string{"question": question + " [y/N]"})
+	if a.JSON {
+		a.Print(a.ErrOut, map[string]string{"question": question + " [y/N]"})
 	} else {
-		fmt.Fprint(a.errOut, question, " [y/N] ")
+		fmt.Fprint(a.ErrOut, question, " [y/N] ")
 	}
 	answer := make(chan string, 1)
 	go func() { // it ends with the process, if nobody answers
@@ -170,7 +173,7 @@ func (a *app) confirm(ctx context.Context, b breaking, question string) error {
 		if text == "y" || text == "yes" {
 			return nil
 		}
-		return &exit{code: codeNotAcquired, err: errors.New("not confirmed, so nothing was done; --yes skips the question")}
+		return &exit.Error{Code: exit.NotAcquired, Err: errors.New("not confirmed, so nothing was done; --yes skips the question")}
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}

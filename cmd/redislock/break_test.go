@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/stretchr/testify/require"
 )
@@ -26,9 +27,9 @@ func TestBreakPrintsThePreviousHolder(t *testing.T) {
 		return lock
 	}
 
-	require.Empty(t, s.output(t, codeNotAcquired, "break", "--yes", "order:42"), "nobody holds it")
+	require.Empty(t, s.output(t, exit.NotAcquired, "break", "--yes", "order:42"), "nobody holds it")
 	lock := hold()
-	require.Contains(t, s.output(t, codeNotAcquired, "break", "order:42"), "billing", "nobody answers")
+	require.Contains(t, s.output(t, exit.NotAcquired, "break", "order:42"), "billing", "nobody answers")
 	require.NoError(t, lock.Err())
 	info, err := m.Inspect(t.Context(), "order:42")
 	require.NoError(t, err)
@@ -43,7 +44,7 @@ func TestBreakPrintsThePreviousHolder(t *testing.T) {
 	require.ErrorContains(t, lock.Err(), "it hangs")
 
 	lock = hold()
-	require.Empty(t, s.output(t, codeNotAcquired, "break", "order:42", seen), "it is another's by now")
+	require.Empty(t, s.output(t, exit.NotAcquired, "break", "order:42", seen), "it is another's by now")
 	require.NoError(t, lock.Extend(t.Context(), time.Hour))
 	info, err = m.Inspect(t.Context(), "order:42")
 	require.NoError(t, err)
@@ -57,7 +58,7 @@ func TestBreakPrintsThePreviousHolder(t *testing.T) {
 	for range 2 {
 		require.NoError(t, m.RLock(t.Context(), "order:42", time.Hour).Wait().Err)
 	}
-	require.Empty(t, s.output(t, codeUsage, "break", "--yes", "order:42"), "which of them?")
+	require.Empty(t, s.output(t, exit.Usage, "break", "--yes", "order:42"), "which of them?")
 }
 
 func TestBreakGivesRunAGracePeriodAndNamesTheBreaker(t *testing.T) {
@@ -73,7 +74,7 @@ func TestBreakGivesRunAGracePeriodAndNamesTheBreaker(t *testing.T) {
 		eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }, "it waits")
 		s.output(t, 0, "break", "--yes", "key")
 		require.Equal(t, "finished\n", next.output(0), "and long before the minute is over")
-		old.output(codeLost)
+		old.output(exit.Lost)
 		host, err := os.Hostname()
 		require.NoError(t, err)
 		require.Contains(t, old.errOut.String(), "@"+host)
@@ -84,7 +85,7 @@ func TestAMinimumHoldIsShownAndCanBeEnded(t *testing.T) {
 	s, _, client := serve(t)
 	s.output(t, 0, "try", "--min-hold", "1d", "key", "--", "true")
 	refused := s.start(t, "try", "key", "--", "true")
-	refused.output(codeNotAcquired)
+	refused.output(exit.NotAcquired)
 	require.Contains(t, refused.errOut.String(), "it is in a minimum hold")
 	next := s.start(t, "run", "key", "--", "echo", "ran")
 	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }, "it waits")
@@ -94,7 +95,7 @@ func TestAMinimumHoldIsShownAndCanBeEnded(t *testing.T) {
 	top.line()
 	top.line()
 	require.Regexp(t, `^1 +- +2[34]h\S+ +key +min-hold`, top.line())
-	s.output(t, codeNotAcquired, "break", "key") // nobody answers
+	s.output(t, exit.NotAcquired, "break", "key") // nobody answers
 	require.Equal(t, "the minimum hold of key was ended\n", s.output(t, 0, "break", "-y", "key"))
 	require.Equal(t, "ran\n", next.output(0))
 }

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/pflag"
 )
 
@@ -87,7 +88,7 @@ func (s *security) load() error {
 
 // readPEM leaves the path out of its error: what was passed for it may be the private key itself.
 func readPEM(flag, path string) ([]byte, error) {
-	text, err := os.ReadFile(unwrap(path))
+	text, err := os.ReadFile(value.Unwrap(path))
 	if failed, ok := errors.AsType[*os.PathError](err); ok {
 		return nil, fmt.Errorf("%s: cannot read the file: %w", flag, failed.Err)
 	}

@@ -16,6 +16,9 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 )
 
 // A finding is the result of one of doctor's checks.
@@ -42,7 +45,7 @@ type examination struct {
 	quorum  bool
 	cluster bool // the client is a cluster client
 	slots   bool // of a Redis Cluster, not of Sentinel
-	poll    polling
+	poll    value.Polling
 	maxTTL  time.Duration // of the restart guard; 0 if none was named
 	marker  string        // the scratch key by which the nodes of a quorum are told apart
 
@@ -59,7 +62,7 @@ type examination struct {
 }
 
 // queues reports whether callers wait in a line in Redis, which takes messages from scripts.
-func (x *examination) queues() bool { return !x.quorum && !x.poll.on() }
+func (x *examination) queues() bool { return !x.quorum && !x.poll.On() }
 
 const doctorKey = "redislock-doctor"
 
@@ -74,7 +77,7 @@ func newExamination(s *server) *examination {
 type managerFunc = func(...redislock.Option) (*redislock.LockManager, error)
 
 // examine runs all checks and prints the findings. It returns how to exit, or the cause of ctx.
-func (x *examination) examine(ctx context.Context, p *printer, prefix string, clients []redis.UniversalClient, newManager managerFunc) error {
+func (x *examination) examine(ctx context.Context, p *output.Printer, prefix string, clients []redis.UniversalClient, newManager managerFunc) error {
 	x.quorum, x.prefix = x.server.quorum, prefix
 	_, x.cluster = clients[0].(*redis.ClusterClient)
 	x.slots = x.cluster && x.server.failover == nil
@@ -124,25 +127,25 @@ func (x *examination) examine(ctx context.Context, p *printer, prefix string, cl
 	report(p, x.findings)
 	switch {
 	case reached <= len(clients)/2:
-		return &exit{code: codeUnreachable}
+		return &exit.Error{Code: exit.Unreachable}
 	case slices.ContainsFunc(x.findings, func(f finding) bool { return f.Level == bad }):
-		return &exit{code: codeUnhealthy}
+		return &exit.Error{Code: exit.Unhealthy}
 	}
 	return nil
 }
 
-func report(p *printer, findings []finding) {
-	if p.json {
+func report(p *output.Printer, findings []finding) {
+	if p.JSON {
 		for _, f := range findings {
-			p.print(p.out, f)
+			p.Print(p.Out, f)
 		}
 		return
 	}
-	table := newTable("", "SERVER", "CHECK", "")
+	table := output.NewTable("", "SERVER", "CHECK", "")
 	for _, f := range findings {
-		table.row(string(f.Level), shown(f.Server), f.Check, printable(f.Text))
+		table.Row(string(f.Level), output.Shown(f.Server), f.Check, output.Printable(f.Text))
 	}
-	table.print(p.out)
+	table.Print(p.Out)
 }
 
 // eachMaster calls look for the server, or for each master of a cluster that serves a slot, with a scratch key that is
@@ -408,7 +411,7 @@ func (x *examination) events(ctx context.Context, name string, node *redis.Clien
 	const check, setting, needed = "keyspace events", "notify-keyspace-events", "Kgxe"
 	without := "Without events, this library's releases are still handed over at once, but a waiter notices another program's " +
 		"release or a deleted lock only when it checks: once a second, and behind another program's holder at first every 100 ms"
-	if x.poll.on() {
+	if x.poll.On() {
 		without = "Without events, a waiter notices another process's release only at its next try"
 	}
 	settings, err := node.ConfigGet(ctx, setting).Result()

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/cobra"
 )
 
@@ -34,14 +35,14 @@ the checklist for production. Read its warnings, as they leave the exit code at 
 			defer discard(clients...)
 			ctx := a.catchSignals(cmd.Context())
 			defer a.signals.close()
-			return failure(x.examine(ctx, a.printer, a.prefix, clients, func(opts ...redislock.Option) (*redislock.LockManager, error) {
+			return failure(x.examine(ctx, a.Printer, a.prefix, clients, func(opts ...redislock.Option) (*redislock.LockManager, error) {
 				return a.manager(clients, append(opts, onlyLooks)...)
 			}))
 		},
 	}
 	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, after --prefix; or, with --cert, the file of the private key")
-	x.poll.flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
-	durationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check the checklist for production, with a restart guard for this longest TTL, and whether the guard holds locks back")
+	x.poll.Flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
+	value.DurationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check the checklist for production, with a restart guard for this longest TTL, and whether the guard holds locks back")
 	a.server.replicas.flag(cmd.Flags(), "also check the checklist for production, for callers that wait for this many replicas")
 	return cmd
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
 )
 
 // handover makes one caller wait for another. Each has its own manager, as two processes would.
@@ -19,7 +20,7 @@ func (x *examination) handover(ctx context.Context, newManager managerFunc) {
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)
 	defer cancel()
 	fail := func(what string, err error) {
-		x.add("all", check, bad, "%s: %s", what, forShell.Replace(err.Error()))
+		x.add("all", check, bad, "%s: %s", what, output.ForShell.Replace(err.Error()))
 	}
 	queued := make(chan struct{}, 1)
 	await := redislock.WithObserver(redislock.ObserverFunc(func(e redislock.Event) {
@@ -32,7 +33,7 @@ func (x *examination) handover(ctx context.Context, newManager managerFunc) {
 	}))
 	var managers [2]*redislock.LockManager
 	for i := range managers {
-		m, err := newManager(x.poll.with(redislock.WithOwner("redislock doctor"), await)...)
+		m, err := newManager(x.poll.With(redislock.WithOwner("redislock doctor"), await)...)
 		if err != nil {
 			fail("cannot create a lock manager", err)
 			return

@@ -99,7 +99,7 @@ func lacking(ctx context.Context, node *redis.Client, rights ...right) (missing 
 // neededRights returns the rights without which these callers get no lock.
 func (t trial) neededRights() []right {
 	needed, _, _ := rightsFor(t.scratch)
-	if t.poll.on() && !t.quorum {
+	if t.poll.On() && !t.quorum {
 		needed = slices.DeleteFunc(needed, func(r right) bool { return slices.Contains([]string{"+time", "+publish", "+pubsub|numsub"}, r.name) })
 	}
 	if t.prefix+t.key != doctorKey {
@@ -187,7 +187,7 @@ func (t trial) isEssential(command string) bool {
 	case "MGET":
 		return t.quorum
 	case "EXISTS", "INCRBY", "ZADD", "ZPOPMIN", "ZRANGE", "ZRANK", "ZREM", "ZSCORE":
-		return !t.quorum && !t.poll.on()
+		return !t.quorum && !t.poll.On()
 	}
 	return true
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
@@ -37,7 +38,7 @@ func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
 		}
 		return forward(servers[crc32.ChecksumIEEE([]byte(key))%2], args)
 	}}.start(t)
-	all := findings(t, s, codeUnhealthy)
+	all := findings(t, s, exit.Unhealthy)
 	says(t, all["shards"], levelProblem, "independent servers", "tokens can fall", "connect to one master")
 	says(t, all["atomicity"], levelOK)
 	says(t, findings(t, s, 0, "--poll", "10ms")["shards"], levelWarning, "independent servers", "second holder")
@@ -52,7 +53,7 @@ func TestDoctorDetectsNonAtomicScripts(t *testing.T) {
 		}
 		return forward(server, args)
 	}}.start(t)
-	all := findings(t, s, codeUnhealthy)
+	all := findings(t, s, exit.Unhealthy)
 	says(t, all["atomicity"], levelProblem, "not atomic", "--lua-transaction-mode")
 	says(t, all["shards"], levelOK)
 }
@@ -67,7 +68,7 @@ func TestDoctorDetectsTwoHoldersBehindALoadBalancer(t *testing.T) {
 		}
 		return forward(servers[0], args)
 	}}.start(t)
-	says(t, findings(t, s, codeUnhealthy)["handover"], levelProblem, "two callers held the lock", "connect to one master")
+	says(t, findings(t, s, exit.Unhealthy)["handover"], levelProblem, "two callers held the lock", "connect to one master")
 }
 
 func TestDoctorProbesCommandsInsideScripts(t *testing.T) {
@@ -88,7 +89,7 @@ func TestDoctorProbesCommandsInsideScripts(t *testing.T) {
 			t.Parallel()
 			code := 0
 			if c.level == levelProblem {
-				code = codeUnhealthy
+				code = exit.Unhealthy
 			}
 			all := findings(t, inScripts(behind(t), c.command, c.instead).start(t), code)
 			says(t, all[c.check], c.level, c.parts...)
@@ -101,7 +102,7 @@ func TestDoctorRecommendsPollingWithoutSubscribe(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
-	says(t, findings(t, s, codeUnhealthy)["messages"], levelProblem, "subscribing fails", "WithPolling", "--poll")
+	says(t, findings(t, s, exit.Unhealthy)["messages"], levelProblem, "subscribing fails", "WithPolling", "--poll")
 	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], levelOK)
 }
 
@@ -125,14 +126,14 @@ func TestDoctorAcceptsAShardedEndpoint(t *testing.T) {
 	require.Equal(t, "held", holder.line())
 	require.Contains(t, s.output(t, 0, "ls"), "key")
 	s.output(t, 0, "break", "--yes", "key")
-	require.Equal(t, codeLost, holder.code())
+	require.Equal(t, exit.Lost, holder.code())
 }
 
 func TestDoctorRequiresFewerPermissionsForPolling(t *testing.T) {
 	_, server, client := serve(t)
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "u", "on", ">x", "~*", "+@all", "-time", "-@pubsub", "-config").Err())
 	s := site("redis://u:x@" + server.Addr)
-	says(t, findings(t, s, codeUnhealthy)["rights"], levelProblem, "+time", "+publish")
+	says(t, findings(t, s, exit.Unhealthy)["rights"], levelProblem, "+time", "+publish")
 	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], levelOK)
 }
 
@@ -168,7 +169,7 @@ func TestDoctorParsesMockedServerInfo(t *testing.T) {
 			}}.start(t)
 			code := 0
 			if c.level == levelProblem {
-				code = codeUnhealthy
+				code = exit.Unhealthy
 			}
 			says(t, findings(t, s, code)[c.check], c.level, c.part)
 		})
@@ -186,7 +187,7 @@ func TestDoctorAlwaysDetectsSubscribersPinnedToOneShard(t *testing.T) {
 		return subscribed.answer(args)
 	}}.start(t)
 	for range 3 {
-		says(t, findings(t, s, codeUnhealthy)["messages"], levelProblem, "does not count a subscriber")
+		says(t, findings(t, s, exit.Unhealthy)["messages"], levelProblem, "does not count a subscriber")
 	}
 }
 
@@ -194,9 +195,9 @@ func TestProxyThatDisconnectsOnHELLOIsDiagnosed(t *testing.T) {
 	t.Parallel()
 	server := behind(t)
 	s := imitation{fatal: "hello", answer: func(args []string) (any, error) { return forward(server, args) }}.start(t)
-	says(t, findings(t, s, codeUnreachable)["connection"], levelProblem, "HELLO", "twemproxy")
+	says(t, findings(t, s, exit.Unreachable)["connection"], levelProblem, "HELLO", "twemproxy")
 	lead := s.start(t, "lead", "key", "true")
-	lead.output(codeUnreachable)
+	lead.output(exit.Unreachable)
 	require.Contains(t, lead.errOut.String(), "twemproxy")
 }
 
@@ -207,7 +208,7 @@ func TestDoctorDetectsQuorumNodesThatAddNoFaultTolerance(t *testing.T) {
 		require.NoError(t, server.Client(nil).Do(t.Context(), "acl", "setuser", "blind", "on", ">x", "~*", "&*", "+@all", "-info").Err())
 	}
 	examine := func(user, third string) map[string]reported {
-		return findings(t, nowhere(t), codeUnhealthy, "--quorum", "-u", user+a.Addr, "-u", user+b.Addr, "-u", user+third)
+		return findings(t, nowhere(t), exit.Unhealthy, "--quorum", "-u", user+a.Addr, "-u", user+b.Addr, "-u", user+third)
 	}
 	alias := redistest.StartProxy(t, a.Addr).Addr
 	says(t, examine("redis://", alias+"/1")["independence"], levelProblem, "same server as "+a.Addr)
@@ -248,7 +249,7 @@ func TestDoctorNamesARenamedCommand(t *testing.T) {
 	for _, command := range []string{"DEL", "EVALSHA", "PEXPIRE", "ZADD"} {
 		t.Run(command, func(t *testing.T) {
 			s, _, _ := serve(t, "--rename-command", command, "hidden")
-			all := findings(t, s, codeUnhealthy)
+			all := findings(t, s, exit.Unhealthy)
 			says(t, all["rights"], levelProblem, "does not know "+command+",", "rename-command")
 			says(t, all["scripts"], levelOK)
 		})
@@ -350,7 +351,7 @@ func TestDoctorFindsNothingWrongWithAGoodServer(t *testing.T) {
 
 func TestDoctorReportsProblems(t *testing.T) {
 	s, server, client := serve(t, "--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru")
-	all := findings(t, s, codeUnhealthy)
+	all := findings(t, s, exit.Unhealthy)
 	require.Equal(t, levelProblem, all["eviction"].Level)
 	require.Equal(t, levelWarning, all["persistence"].Level)
 	require.Contains(t, all["keyspace events"].Text, "notify-keyspace-events Kgxe")
@@ -361,12 +362,12 @@ func TestDoctorReportsProblems(t *testing.T) {
 	}
 	s = site("redis://valkey:secret@" + server.Addr) // since Redis 7.2, a refusal has this name, and so the word "key"
 	acl("~*", "&*", "+@all", "-zadd", "-evalsha", "-hset", "-info")
-	all = findings(t, s, codeUnhealthy)
+	all = findings(t, s, exit.Unhealthy)
 	require.Equal(t, "the user lacks +zadd +evalsha", all["rights"].Text)
 	require.Equal(t, levelProblem, all["handover"].Level)
 	require.Contains(t, all["information"].Text, "NOPERM")
 	acl("~app:*", "&*", "+@all")
-	require.Equal(t, "the user lacks ~redislock:* ~x", findings(t, s, codeUnhealthy, "--key", "x")["rights"].Text)
+	require.Equal(t, "the user lacks ~redislock:* ~x", findings(t, s, exit.Unhealthy, "--key", "x")["rights"].Text)
 	acl("~app:*", "~redislock:*", "&redislock:*", "+@all")
-	require.Equal(t, levelOK, findings(t, s, codeUnhealthy, "--key", "app:x")["handover"].Level)
+	require.Equal(t, levelOK, findings(t, s, exit.Unhealthy, "--key", "app:x")["handover"].Level)
 }

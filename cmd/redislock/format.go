@@ -13,6 +13,7 @@ import (
 
 	"github.com/mattn/go-runewidth"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/redislock/redislock/ui/survey"
 )
 
@@ -28,8 +29,8 @@ func (a *app) jsonOf(info redislock.Info) survey.State {
 
 // showWith prints the state of a key, with what further requests have added to s.
 func (a *app) showWith(info redislock.Info, s survey.State) {
-	if a.json {
-		a.print(a.out, s)
+	if a.JSON {
+		a.Print(a.Out, s)
 		return
 	}
 	how := stateOf(info)
@@ -37,7 +38,7 @@ func (a *app) showWith(info redislock.Info, s survey.State) {
 		how += ", leader"
 	}
 	if s.Proclaim != "" {
-		how += " " + shown(s.Proclaim)
+		how += " " + output.Shown(s.Proclaim)
 	}
 	if s.PausedFor > 0 {
 		how += "; the restart guard holds new locks back for another " + left(time.Duration(s.PausedFor*float64(time.Second)))
@@ -46,17 +47,17 @@ func (a *app) showWith(info redislock.Info, s survey.State) {
 	if s.PauseUnknown {
 		how += "; whether the restart guard holds new locks back is not known"
 	}
-	fmt.Fprintf(a.out, "%s  %s: %s\n", info.At.Local().Format(time.TimeOnly), shown(info.Key), how)
+	fmt.Fprintf(a.Out, "%s  %s: %s\n", info.At.Local().Format(time.TimeOnly), output.Shown(info.Key), how)
 	if len(info.Holders)+len(info.Queue) == 0 {
 		return
 	}
-	table := newTable("", "OWNER", "HOST", "PID", "FOR", "LEASE LEFT", "TOKEN", "ID", "NOTE")
+	table := output.NewTable("", "OWNER", "HOST", "PID", "FOR", "LEASE LEFT", "TOKEN", "ID", "NOTE")
 	row := func(place string, p redislock.Party, lease string) {
 		var note []string
 		for _, name := range slices.Sorted(maps.Keys(p.Note)) {
-			note = append(note, shown(name)+"="+shown(p.Note[name]))
+			note = append(note, output.Shown(name)+"="+output.Shown(p.Note[name]))
 		}
-		table.row(place, ownerOf(p), shown(p.Host), number(p.PID), age(info, p), lease, number(p.Token), p.ID, strings.Join(note, " "))
+		table.Row(place, ownerOf(p), output.Shown(p.Host), number(p.PID), age(info, p), lease, number(p.Token), p.ID, strings.Join(note, " "))
 	}
 	for _, p := range info.Holders {
 		row("holder", p, left(p.Left))
@@ -64,21 +65,21 @@ func (a *app) showWith(info redislock.Info, s survey.State) {
 	for i, p := range info.Queue {
 		row(strconv.Itoa(i+1), p, "-")
 	}
-	table.print(a.out)
+	table.Print(a.Out)
 }
 
 // showChange prints the state of a key in one line.
 func (a *app) showChange(info redislock.Info) {
-	if a.json || len(info.Holders) == 0 {
-		if !a.json {
+	if a.JSON || len(info.Holders) == 0 {
+		if !a.JSON {
 			info.Queue = nil
 		}
 		a.show(info)
 		return
 	}
 	p := info.Holders[0]
-	fmt.Fprintf(a.out, "%s  %s: %s, by %s, ID %s%s; %s\n",
-		info.At.Local().Format(time.TimeOnly), shown(info.Key), stateOf(info), called(p), p.ID, andMore(info), waitersOf(a.jsonOf(info)))
+	fmt.Fprintf(a.Out, "%s  %s: %s, by %s, ID %s%s; %s\n",
+		info.At.Local().Format(time.TimeOnly), output.Shown(info.Key), stateOf(info), called(p), p.ID, andMore(info), waitersOf(a.jsonOf(info)))
 }
 
 // waitersOf says how many wait for a key, as a phrase.
@@ -172,7 +173,7 @@ func ownerOf(p redislock.Party) string {
 	if p.Foreign {
 		return "(another program)"
 	}
-	return shown(p.Owner)
+	return output.Shown(p.Owner)
 }
 
 // narrowed cuts the end off a text from shown that takes more than width columns. A digest keeps it distinct.

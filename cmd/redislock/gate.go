@@ -9,6 +9,8 @@ import (
 	"os"
 	"strconv"
 	"syscall"
+
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 )
 
 // gateName is the name under which this program runs in the child process before it executes the command.
@@ -24,7 +26,7 @@ func gate(path string, argv []string) {
 	descriptor, err := strconv.Atoi(os.Getenv(gateVariable))
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "redislock: the command was not started, because %s names no descriptor\n", gateVariable)
-		os.Exit(codeCannotRun)
+		os.Exit(exit.CannotRun)
 	}
 	_ = os.Unsetenv(gateVariable)
 	if os.Getenv("LISTEN_PID") == strconv.Itoa(os.Getppid()) { // systemd names the process that its sockets are for
@@ -33,7 +35,7 @@ func gate(path string, argv []string) {
 	syscall.CloseOnExec(descriptor)
 	told := os.NewFile(uintptr(descriptor), "gate")
 	if _, err := told.Read(make([]byte, 1)); err != nil {
-		os.Exit(codeLost)
+		os.Exit(exit.Lost)
 	}
 	var number syscall.Errno
 	errors.As(syscall.Exec(path, argv, os.Environ()), &number)
@@ -41,7 +43,7 @@ func gate(path string, argv []string) {
 		_ = syscall.Exec(shell, append([]string{"sh", "--", path}, argv[1:]...), os.Environ())
 	}
 	_, _ = told.Write([]byte{byte(number)})
-	os.Exit(codeCannotRun)
+	os.Exit(exit.CannotRun)
 }
 
 // newGate returns the two ends of a socket that connects this process to the waiting child. Any child inherits the far

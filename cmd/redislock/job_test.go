@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -25,7 +26,7 @@ func TestLeadExitsOnlyAfterTerminationSignals(t *testing.T) {
 		require.Equal(t, "handled", p.line())
 		require.NoError(t, client.Del(t.Context(), name).Err())
 		if sig == syscall.SIGTERM {
-			require.Empty(t, p.output(codeSignal+int(sig)))
+			require.Empty(t, p.output(exit.Signal+int(sig)))
 		} else {
 			require.Equal(t, "started", p.line(), name)
 		}
@@ -38,7 +39,7 @@ func TestNestedRunOnTheSameKeyDoesNotHang(t *testing.T) {
 		"run a -- $REDISLOCK run a", "run a -- $REDISLOCK run b -- $REDISLOCK lead a", "run -s a -- $REDISLOCK run a",
 	} {
 		p := s.script(t, "$REDISLOCK "+line+" -- echo ran")
-		require.Empty(t, p.output(codeNotAcquired), line)
+		require.Empty(t, p.output(exit.NotAcquired), line)
 		require.Contains(t, p.errOut.String(), "that started this one")
 	}
 	require.Equal(t, "ran\n", s.script(t, "$REDISLOCK run -s a -- $REDISLOCK run -s a -- echo ran").output(0))
@@ -50,12 +51,12 @@ func TestReadersAndPermitsShareAKey(t *testing.T) {
 		for range 2 {
 			require.Equal(t, "ready", s.start(t, "run", flag, key, "--", "sh", "-c", "echo ready; exec sleep 100").line())
 		}
-		s.output(t, codeNotAcquired, "try", key, "--", "true")
+		s.output(t, exit.NotAcquired, "try", key, "--", "true")
 	}
 	s.output(t, 0, "try", "-s", "catalog", "--", "true")
-	s.output(t, codeNotAcquired, "try", "--permits", "2", "exports", "--", "true")
-	s.output(t, codeNotAcquired, "run", "-w", "1", "--permits", "2", "exports", "--", "true")
-	s.output(t, codeUsage, "run", "--permits", "3", "exports", "--", "true")
+	s.output(t, exit.NotAcquired, "try", "--permits", "2", "exports", "--", "true")
+	s.output(t, exit.NotAcquired, "run", "-w", "1", "--permits", "2", "exports", "--", "true")
+	s.output(t, exit.Usage, "run", "--permits", "3", "exports", "--", "true")
 	require.Regexp(t, `\n(catalog +shared +sh .*\n){2}(exports +2 of 2 permits +sh .*\n){2}$`, s.output(t, 0, "ls"))
 }
 
@@ -64,7 +65,7 @@ func TestTheConfigurationIsChangedOnlyOnRequestAndThatIsLogged(t *testing.T) {
 	const setting = "notify-keyspace-events"
 	current := func() string { return client.ConfigGet(t.Context(), setting).Val()[setting] }
 	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
-	s.output(t, codeNotAcquired, "run", "--wait", "3s", "key", "--", "true")
+	s.output(t, exit.NotAcquired, "run", "--wait", "3s", "key", "--", "true")
 	require.Empty(t, current())
 
 	log := filepath.Join(t.TempDir(), "log")
@@ -91,7 +92,7 @@ func TestALockThatWasLostAtOnceIsNoConflict(t *testing.T) {
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
 
 	withE0 := &claim{conflict: 0}
-	require.Equal(t, &exit{code: codeLost, err: err}, failure(withE0.notAcquired(t.Context(), m, "key", replication{}, err)))
+	require.Equal(t, &exit.Error{Code: exit.Lost, Err: err}, failure(withE0.notAcquired(t.Context(), m, "key", replication{}, err)))
 }
 
 // The error imitates that of a try whose grant came too late, and has not been released yet.
@@ -105,9 +106,9 @@ func TestATrysOwnGrantIsNoConflict(t *testing.T) {
 	late := fmt.Errorf("%w: the lease had run out when the grant arrived", redislock.ErrNotAcquired)
 
 	withE0 := &claim{try: true, conflict: 0}
-	e, _ := errors.AsType[*exit](failure(withE0.notAcquired(t.Context(), m, "key", replication{}, late)))
-	require.Contains(t, []int{codeNotAcquired, codeUnreachable}, e.code, "the latter if Redis takes a second to answer")
-	require.False(t, e.usual, "--quiet does not hide it")
+	e, _ := errors.AsType[*exit.Error](failure(withE0.notAcquired(t.Context(), m, "key", replication{}, late)))
+	require.Contains(t, []int{exit.NotAcquired, exit.Unreachable}, e.Code, "the latter if Redis takes a second to answer")
+	require.False(t, e.Usual, "--quiet does not hide it")
 }
 
 func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {
@@ -115,6 +116,6 @@ func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {
 	s, _, client := serve(t, "--"+setting, "Ex")
 	says(t, findings(t, s, 0)["keyspace events"], levelOK, `lacks "Kge"`, "CONFIG SET notify-keyspace-events xEKge", "Another application")
 	require.NoError(t, client.Set(t.Context(), "key", "another", 0).Err())
-	s.output(t, codeNotAcquired, "run", "--keyspace-events", "auto", "--wait", "3s", "key", "--", "true")
+	s.output(t, exit.NotAcquired, "run", "--keyspace-events", "auto", "--wait", "3s", "key", "--", "true")
 	require.Equal(t, "xE", client.ConfigGet(t.Context(), setting).Val()[setting])
 }

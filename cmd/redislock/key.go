@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/redislock/redislock/ui/survey"
 )
 
@@ -21,9 +23,9 @@ const hintWithin = 2 * time.Second
 // warnOfStrayCharacters warns of what an env file or pasting leaves around a key or a prefix. They are not removed, as
 // they are from a URL, because other holders may use the same key.
 func (a *app) warnOfStrayCharacters(key string) {
-	if unwrap(key) != key || unwrap(a.prefix) != a.prefix {
-		a.warn(fmt.Errorf("the key %s has white space, a CR or quotes that may not be meant: it is another lock than %s",
-			quoted(a.prefix+key), quoted(unwrap(a.prefix)+unwrap(key))))
+	if value.Unwrap(key) != key || value.Unwrap(a.prefix) != a.prefix {
+		a.Warn(fmt.Errorf("the key %s has white space, a CR or quotes that may not be meant: it is another lock than %s",
+			output.Quoted(a.prefix+key), output.Quoted(value.Unwrap(a.prefix)+value.Unwrap(key))))
 	}
 }
 
@@ -38,11 +40,11 @@ func (a *app) find(ctx context.Context, m *redislock.LockManager, typed string) 
 		return key, info, err
 	}
 	switch {
-	case a.json || a.quiet:
+	case a.JSON || a.Quiet:
 	case a.prefix != "" && strings.HasPrefix(typed, a.prefix):
-		a.notice("the key %s has the prefix twice: leave out --prefix for a key as ls shows it", quoted(info.Key))
+		a.Notice("the key %s has the prefix twice: leave out --prefix for a key as ls shows it", output.Quoted(info.Key))
 	case strings.ContainsAny(typed, "*?"):
-		a.notice("%s is taken as one key; for a pattern, use redislock ls", quoted(info.Key))
+		a.Notice("%s is taken as one key; for a pattern, use redislock ls", output.Quoted(info.Key))
 	default:
 		a.warnOfStrayCharacters(typed)
 		a.hintAtPrefix(ctx, m, strings.NewReplacer(`\`, `\\`, "[", `\[`).Replace(typed))
@@ -72,7 +74,7 @@ func keyShownAs(ctx context.Context, m *redislock.LockManager, text string) (key
 // hintAtPrefix names a lock that would match the pattern but for what precedes it. A prefix ends in a character that is
 // no letter or digit, as a rule, which keeps "reorder:42" from being offered for "order:42".
 func (a *app) hintAtPrefix(ctx context.Context, m *redislock.LockManager, pattern string) {
-	if a.json || a.quiet {
+	if a.JSON || a.Quiet {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, hintWithin)
@@ -81,7 +83,7 @@ func (a *app) hintAtPrefix(ctx context.Context, m *redislock.LockManager, patter
 		if err == nil {
 			literal, _, _ := strings.Cut(strings.NewReplacer("?", "*", "[", "*", `\`, "*").Replace(pattern), "*")
 			prefix := info.Key[:max(0, strings.LastIndex(info.Key, literal))]
-			a.notice("%s is taken: if the service uses WithPrefix, add --prefix %s", quoted(info.Key), quoted(prefix))
+			a.Notice("%s is taken: if the service uses WithPrefix, add --prefix %s", output.Quoted(info.Key), output.Quoted(prefix))
 			return
 		}
 	}

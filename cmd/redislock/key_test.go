@@ -11,6 +11,9 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/stretchr/testify/require"
 )
@@ -33,7 +36,7 @@ func TestMistypedKeyGetsAHint(t *testing.T) {
 	}{
 		{[]string{"inspect", "order:42"}, 0, hint},
 		{[]string{"ls", "order:*"}, 0, hint},
-		{[]string{"break", "-y", "order:42"}, codeNotAcquired, hint},
+		{[]string{"break", "-y", "order:42"}, exit.NotAcquired, hint},
 		{[]string{"inspect", "order:*"}, 0, "use redislock ls"},
 		{[]string{"inspect", "shop:lock:order:42\r"}, 0, "a CR"},
 		{[]string{"inspect", "--prefix", "shop:lock:", "shop:lock:order:42"}, 0, "prefix twice"},
@@ -41,7 +44,7 @@ func TestMistypedKeyGetsAHint(t *testing.T) {
 		{[]string{"ls", "--prefix", "shop:lock:", "order:*"}, 0, "\nshop:lock:order:42 "},
 		{[]string{"inspect", survey.Display("shop:lock:a\nb")}, 0, ": held"},
 		{[]string{"inspect", "--prefix", "shop:", survey.Display("shop:lock:" + long)}, 0, ": held"},
-		{[]string{"break", "shop:lock:order:42", strconv.Itoa(os.Getpid())}, codeNotAcquired, "not an ID"},
+		{[]string{"break", "shop:lock:order:42", strconv.Itoa(os.Getpid())}, exit.NotAcquired, "not an ID"},
 		{[]string{"break", "-y", "--prefix", "shop:lock:", "order:42"}, 0, "shop:lock:order:42 was taken away"},
 	} {
 		p := s.start(t, c.args...)
@@ -64,19 +67,19 @@ func TestValuesFromAnEnvFile(t *testing.T) {
 	require.Equal(t, "app:key\n", s.output(t, 0, "--prefix", "app:", "run", "key", "-c", "echo $REDISLOCK_KEY"))
 	for text, want := range map[string]int64{"010": 10, "3\r": 3, "0x10": 16} {
 		var n int64
-		require.NoError(t, integer[int64]{&n}.Set(text))
+		require.NoError(t, value.Integer[int64]{To: &n}.Set(text))
 		require.Equal(t, want, n)
 	}
-	require.Error(t, integer[int]{new(int)}.Set("3.5"))
+	require.Error(t, value.Integer[int]{To: new(int)}.Set("3.5"))
 }
 
 func TestWideCharactersKeepColumnsAligned(t *testing.T) {
 	t.Parallel()
-	table := newTable("KEY", "MODE")
-	table.row("注文:1", "a")
-	table.row("🔒", "b")
+	table := output.NewTable("KEY", "MODE")
+	table.Row("注文:1", "a")
+	table.Row("🔒", "b")
 	var text bytes.Buffer
-	table.print(&text)
+	table.Print(&text)
 	require.Equal(t, "KEY     MODE\n注文:1  a\n🔒      b\n", text.String())
 	require.Regexp(t, `^(注文){3}\.\.\.#\w{8}$`, narrowed(strings.Repeat("注文", 7), 24))
 }

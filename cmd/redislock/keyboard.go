@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"golang.org/x/sys/unix"
 )
 
@@ -33,7 +34,7 @@ func untilQ(parent context.Context) (context.Context, func()) {
 				return
 			}
 			if key[0] == 'q' || key[0] == 'Q' {
-				stop(&exit{})
+				stop(&exit.Error{})
 				return
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -71,10 +72,10 @@ func TestADaemonOutlivesOnlyASuccessOfRun(t *testing.T) {
 		"try":                  {command: "try", spared: true},
 		"lead":                 {command: "lead"},
 		"a failure":            {command: "run", script: "exit 3", code: 3},
-		"beside a step":        {command: "run", script: unending + " &", code: codeUnfinished},
-		"a signal":             {command: "run", script: stays, signal: syscall.SIGTERM, code: codeSignal + int(syscall.SIGTERM)},
+		"beside a step":        {command: "run", script: unending + " &", code: exit.Unfinished},
+		"a signal":             {command: "run", script: stays, signal: syscall.SIGTERM, code: exit.Signal + int(syscall.SIGTERM)},
 		"a success at a stop":  {command: "run", script: "trap 'exit 0' TERM; echo ready; while :; do sleep 0.05; done", signal: syscall.SIGTERM},
-		"the loss of the lock": {command: "run", script: stays, broken: true, code: codeLost},
+		"the loss of the lock": {command: "run", script: stays, broken: true, code: exit.Lost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, _, client := serve(t)

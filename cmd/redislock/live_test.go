@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/stretchr/testify/require"
@@ -26,10 +27,10 @@ func TestTryDoesNotWait(t *testing.T) {
 	defer m.Close()
 	lock, err := m.Acquire(t.Context(), "key", time.Minute)
 	require.NoError(t, err)
-	require.Empty(t, s.output(t, codeNotAcquired, "try", "key", "--", "echo", "ran"))
+	require.Empty(t, s.output(t, exit.NotAcquired, "try", "key", "--", "echo", "ran"))
 	require.NoError(t, lock.Unlock())
 	require.Equal(t, "ran\n", s.output(t, 0, "try", "key", "--", "echo", "ran"))
-	s.output(t, codeUsage, "try", "key")
+	s.output(t, exit.Usage, "try", "key")
 }
 
 func TestTopShowsTheLongestQueueFirst(t *testing.T) {
@@ -55,7 +56,7 @@ func TestTopShowsTheLongestQueueFirst(t *testing.T) {
 	require.Equal(t, "order:2", r.Top[0].Key)
 	require.Equal(t, "billing", r.Top[0].Holders[0].Owner)
 	top.signal(syscall.SIGINT)
-	require.Equal(t, codeSignal+int(syscall.SIGINT), top.code())
+	require.Equal(t, exit.Signal+int(syscall.SIGINT), top.code())
 
 	term := openTerminal(t, s, "trap : INT; stty rows 6 cols 60; $REDISLOCK top; echo code $?")
 	term.says("taken: 3  contended: 1  waiters: 1")
@@ -70,7 +71,7 @@ func TestTopShowsTheLongestQueueFirst(t *testing.T) {
 	term.says("restored")
 
 	for _, args := range [][]string{{"--every", "1ms"}, {"--sort", "size"}, {"--rows", "0"}} {
-		s.output(t, codeUsage, append([]string{"top"}, args...)...)
+		s.output(t, exit.Usage, append([]string{"top"}, args...)...)
 	}
 }
 
@@ -116,9 +117,9 @@ func TestServeIsLocalOnlyByDefault(t *testing.T) {
 	events := get("events", "") // which has no end
 	require.Equal(t, http.StatusOK, events.StatusCode)
 	page.signal(syscall.SIGTERM)
-	require.Equal(t, codeSignal+int(syscall.SIGTERM), page.code())
+	require.Equal(t, exit.Signal+int(syscall.SIGTERM), page.code())
 	for _, address := range []string{"nowhere", "", " ", ":"} {
-		s.output(t, codeUsage, "serve", "--listen", address)
+		s.output(t, exit.Usage, "serve", "--listen", address)
 	}
 	require.Contains(t, s.start(t, "serve", "--listen", "0").line(), "http://127.0.0.1:", "a port alone")
 }
@@ -126,7 +127,7 @@ func TestServeIsLocalOnlyByDefault(t *testing.T) {
 func TestServeRequiresTheTokenToBreakLocks(t *testing.T) {
 	redis := redistest.Start(t)
 	s := site("redis://" + redis.Addr)
-	s.output(t, codeUsage, "serve", "--break")
+	s.output(t, exit.Usage, "serve", "--break")
 	m, err := redislock.NewLockManager(redis.Client(nil))
 	require.NoError(t, err)
 	defer m.Close()
@@ -147,7 +148,7 @@ func TestServeRequiresTheTokenToBreakLocks(t *testing.T) {
 		return answer.StatusCode
 	}
 	t.Setenv(breakToken, "too short")
-	s.output(t, codeUsage, "serve", "--break")
+	s.output(t, exit.Usage, "serve", "--break")
 	t.Setenv(breakToken, token+"\r")
 	require.Equal(t, http.StatusForbidden, post(s.start(t, "serve", "--listen", "127.0.0.1:0").line(), token), "unless told otherwise")
 	url := s.start(t, "serve", "--break", "--listen", "127.0.0.1:0").line()

@@ -21,6 +21,8 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/spf13/cobra"
 )
 
@@ -34,15 +36,15 @@ func main() {
 
 // app holds the state that all commands share.
 type app struct {
-	*printer
+	*output.Printer
 	server  *server
 	prefix  string
 	signals *switchboard // nil until signals are caught
-	refused *exit        // why help was not shown
+	refused *exit.Error  // why help was not shown
 }
 
 func newApp(env func(string) (string, bool), out, errOut io.Writer) *app {
-	return &app{printer: newPrinter(out, errOut), server: newServer(env)}
+	return &app{Printer: output.NewPrinter(out, errOut), server: newServer(env)}
 }
 
 const overview = `Redislock runs commands while holding a lock in Redis, like flock across machines, and shows
@@ -70,13 +72,13 @@ func (a *app) rootCommand() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.SetOut(a.out)
-	root.SetErr(a.errOut)
+	root.SetOut(a.Out)
+	root.SetErr(a.ErrOut)
 	root.CompletionOptions.HiddenDefaultCmd = true
 	a.server.flags(root)
 	root.PersistentFlags().StringVar(&a.prefix, "prefix", "", "put this before every key and pattern, as WithPrefix does in a service")
-	root.PersistentFlags().BoolVar(&a.json, "json", false, "print JSON, one object per line, also for errors and the log")
-	root.PersistentFlags().BoolVarP(&a.quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait for it")
+	root.PersistentFlags().BoolVar(&a.JSON, "json", false, "print JSON, one object per line, also for errors and the log")
+	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait for it")
 	root.AddCommand(manCommand(), a.runCommand(), a.tryCommand(), a.leadCommand(), a.breakCommand(), a.doctorCommand())
 	root.AddCommand(a.lsCommand(), a.topCommand(), a.inspectCommand(), a.watchCommand(), a.serveCommand())
 	for _, cmd := range root.Commands() {
@@ -94,7 +96,7 @@ func (a *app) rootCommand() *cobra.Command {
 	completion.Args = cobra.ArbitraryArgs
 	completion.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return usage("unknown shell: use one of %s", strings.Join(shells, ", "))
+			return exit.Usagef("unknown shell: use one of %s", strings.Join(shells, ", "))
 		}
 		return cmd.Help()
 	}
@@ -110,28 +112,28 @@ func completeArguments(cmd *cobra.Command, args []string, _ string) ([]string, c
 }
 
 // execute runs the command that args name, reports its error, and returns how to exit.
-func (a *app) execute(args []string) *exit {
+func (a *app) execute(args []string) *exit.Error {
 	root := a.rootCommand()
 	root.SetArgs(append([]string{}, args...)) // nil would mean those of the process
 	err := root.ExecuteContext(context.Background())
-	e, ok := errors.AsType[*exit](err)
+	e, ok := errors.AsType[*exit.Error](err)
 	switch {
 	case a.refused != nil:
 		e = a.refused
-	case a.out.failure() != nil:
-		e = &exit{code: codeOutput, err: fmt.Errorf("the output is incomplete: %w", a.out.failure())}
+	case a.Out.Failure() != nil:
+		e = &exit.Error{Code: exit.Output, Err: fmt.Errorf("the output is incomplete: %w", a.Out.Failure())}
 	case err == nil:
-		return &exit{}
+		return &exit.Error{}
 	case !ok: // commands return an exit; cobra finds flags that exclude each other
 		e = groupError(err)
 	}
-	if end := slices.Index(append(slices.Clip(args), "--"), "--"); e.code == codeUsage && slices.Contains(args[:end], "--json") {
-		a.json = true // the parser may not have come that far
+	if end := slices.Index(append(slices.Clip(args), "--"), "--"); e.Code == exit.Usage && slices.Contains(args[:end], "--json") {
+		a.JSON = true // the parser may not have come that far
 	}
-	if e.err != nil && !(a.quiet && e.usual) {
-		a.complain(e)
+	if e.Err != nil && !(a.Quiet && e.Usual) {
+		a.Complain(e)
 	}
-	e.dies = a.signals.wasStoppedBy(e.signal)
+	e.Dies = a.signals.wasStoppedBy(e.Signal)
 	return e
 }
 
@@ -140,18 +142,18 @@ func failure(err error) error {
 	if err == nil {
 		return nil
 	}
-	if e, ok := errors.AsType[*exit](err); ok {
+	if e, ok := errors.AsType[*exit.Error](err); ok {
 		return e // such as a signal that has ended the wait
 	}
 	switch {
 	case errors.Is(err, redislock.ErrInvalidArgument), errors.Is(err, redislock.ErrLimit):
-		return &exit{code: codeUsage, err: err}
+		return &exit.Error{Code: exit.Usage, Err: err}
 	case errors.Is(err, redislock.ErrLost): // first, because a lock that is lost at once matches ErrNotAcquired too
-		return &exit{code: codeLost, err: err}
+		return &exit.Error{Code: exit.Lost, Err: err}
 	case errors.Is(err, redislock.ErrNotAcquired), errors.Is(err, redislock.ErrNotHeld):
-		return &exit{code: codeNotAcquired, err: err}
+		return &exit.Error{Code: exit.NotAcquired, Err: err}
 	}
-	return &exit{code: codeUnreachable, err: withRemedy(err)}
+	return &exit.Error{Code: exit.Unreachable, Err: withRemedy(err)}
 }
 
 // withRemedy adds what to do about a missing permission.
@@ -180,17 +182,17 @@ func (a *app) connect(opts ...redislock.Option) (m *redislock.LockManager, close
 	return m, func() {
 		_ = m.Close() // anything it could not release expires with its lease
 		// Requests that still hang are about to fail, and the library would blame the closed client.
-		a.endLog()
+		a.EndLog()
 		discard(clients...)
 	}, nil
 }
 
 func (a *app) manager(clients []redis.UniversalClient, opts ...redislock.Option) (*redislock.LockManager, error) {
-	return a.server.manager(clients, append([]redislock.Option{a.log(), redislock.WithPrefix(a.prefix)}, opts...)...)
+	return a.server.manager(clients, append([]redislock.Option{a.Log(), redislock.WithPrefix(a.prefix)}, opts...)...)
 }
 
 // catchSignals returns a context that ends with SIGINT and the like. The caller closes a.signals.
 func (a *app) catchSignals(parent context.Context) (ctx context.Context) {
-	ctx, a.signals = openSwitchboard(parent, a.printer)
+	ctx, a.signals = openSwitchboard(parent, a.Printer)
 	return ctx
 }

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"os"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
 	"github.com/spf13/pflag"
@@ -56,7 +57,7 @@ func manCommand() *cobra.Command {
 				err = doc.GenManTree(cmd.Root(), &doc.GenManHeader{Section: "1", Source: "redislock " + version(), Manual: "User Commands"}, args[0])
 			}
 			if err != nil {
-				return &exit{code: codeOutput, err: err}
+				return &exit.Error{Code: exit.Output, Err: err}
 			}
 			return nil
 		},

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 )
 
@@ -49,7 +50,7 @@ func (o *outage) name(err error) {
 		return
 	}
 	if o.cause = err; o.left() > awayPause {
-		o.warn(fmt.Errorf("waiting up to %v for Redis: %w", o.limit.Round(100*time.Millisecond), reasonOf(err)))
+		o.warn(fmt.Errorf("waiting up to %v for Redis: %w", o.limit.Round(100*time.Millisecond), exit.ReasonOf(err)))
 	}
 }
 
@@ -96,7 +97,7 @@ func (c *claim) outlast(ctx context.Context, warn func(error), ask request) (*re
 		case taken && (scheduled.IsTaken(err) || isAway(err) || paused):
 			// If Redis has failed again, the error names no holder, and Redis may come back without the other run's minimum
 			// hold. So this is the end. It is no conflict, which -E 0 would hide.
-			return nil, &exit{code: codeUnreachable, err: fmt.Errorf(
+			return nil, &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf(
 				"%w; then the key was taken, by another run or by a request that the outage has cut off", away)}
 		case timely.Err() == nil && !isAway(err):
 			return nil, err
@@ -125,7 +126,7 @@ func (c *claim) watched(ctx context.Context, o *outage, ask request) (lock *redi
 	gaveUp := err != nil && asking.Err() != nil && ctx.Err() == nil
 	stop()
 	if answered = <-result; gaveUp {
-		err = &exit{code: codeUnreachable, err: fmt.Errorf("gave up waiting for Redis after %v: %w", maxAway, reasonOf(o.cause))}
+		err = &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("gave up waiting for Redis after %v: %w", maxAway, exit.ReasonOf(o.cause))}
 	}
 	return lock, answered, err
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 	"github.com/stretchr/testify/require"
 )
@@ -52,7 +53,7 @@ func TestASignalEndsTheWaitForRedis(t *testing.T) {
 		p := nowhere(t).script(t, "exec $REDISLOCK "+line+" key echo ran 2>&1")
 		awaitLine(p, "waiting up to")
 		p.signal(syscall.SIGTERM)
-		require.Contains(t, p.output(codeSignal+int(syscall.SIGTERM)), "ended by signal")
+		require.Contains(t, p.output(exit.Signal+int(syscall.SIGTERM)), "ended by signal")
 	}
 }
 
@@ -63,7 +64,7 @@ func TestAWrongPasswordEndsTheWaitForRedis(t *testing.T) {
 	p := s.script(t, "REDISCLI_AUTH=wrong exec $REDISLOCK run key echo ran 2>&1")
 	awaitLine(p, "waiting up to")
 	server.Run()
-	require.Contains(t, p.output(codeUnreachable), "WRONGPASS")
+	require.Contains(t, p.output(exit.Unreachable), "WRONGPASS")
 }
 
 func TestHowLongAnOutageIsOutlasted(t *testing.T) {
@@ -163,7 +164,7 @@ func TestOnlySilenceEndsALongWait(t *testing.T) {
 					if row.end == turn {
 						require.NoError(t, err)
 					} else {
-						require.Equal(t, codeUnreachable, failure(err).(*exit).code)
+						require.Equal(t, exit.Unreachable, failure(err).(*exit.Error).Code)
 					}
 				})
 			})

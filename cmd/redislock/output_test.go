@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/stretchr/testify/require"
 )
@@ -59,7 +60,7 @@ func TestKeysOfAnyBytesAndLengthStayDistinctAndHarmless(t *testing.T) {
 
 	for _, key := range keys {
 		p := s.start(t, "try", key, "--", "true")
-		p.output(codeNotAcquired)
+		p.output(exit.NotAcquired)
 		harmless(p.errOut.String())
 		require.Less(t, p.errOut.Len(), 500)
 	}
@@ -79,7 +80,7 @@ func TestOutputThatCannotBeWrittenIsAnError(t *testing.T) {
 	for _, line := range []string{"ls", "inspect key", "--json inspect key", "watch key", "top", "doctor", "serve --listen 0", "--version"} {
 		var errOut bytes.Buffer
 		e := newApp(lookup(map[string]string{"REDIS_URL": string(s)}), fullDisk{}, &errOut).execute(strings.Fields(line))
-		require.Equal(t, codeOutput, e.code, line)
+		require.Equal(t, exit.Output, e.Code, line)
 		require.Contains(t, errOut.String(), "no space left")
 	}
 }
@@ -88,7 +89,7 @@ func TestUsageErrorsHonorTheJSONFlag(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"--json nosuch", "nosuch --json", "ls --nosuch --json", "--json run key"} {
 		code, text := here(map[string]string{"REDIS_URL": string(nowhere(t))}, strings.Fields(line)...)
-		require.Equal(t, codeUsage, code)
+		require.Equal(t, exit.Usage, code)
 		require.Regexp(t, `^\{"error":".+","code":64\}\n$`, text)
 	}
 }

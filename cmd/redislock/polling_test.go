@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -18,7 +19,7 @@ func TestPollingWorksWithoutSubscribeOrTimeInScripts(t *testing.T) {
 	s := im.start(t)
 
 	plain := s.start(t, "run", "key", "true")
-	plain.output(codeUnreachable)
+	plain.output(exit.Unreachable)
 	require.Contains(t, plain.errOut.String(), "--poll")
 	says(t, findings(t, s, 0, "--poll", "10ms")["handover"], levelOK)
 
@@ -31,8 +32,8 @@ func TestPollingWorksWithoutSubscribeOrTimeInScripts(t *testing.T) {
 	holder := s.start(t, "run", "--poll", "10ms", "key", "-c", job)
 	first := token(holder)
 	leader := s.start(t, "lead", "--poll", "10ms", "key", "-c", job)
-	s.output(t, codeNotAcquired, "try", "--poll", "10ms", "key", "true")
-	s.output(t, codeNotAcquired, "run", "--poll", "10ms", "--wait", "1s", "key", "true")
+	s.output(t, exit.NotAcquired, "try", "--poll", "10ms", "key", "true")
+	s.output(t, exit.NotAcquired, "run", "--poll", "10ms", "--wait", "1s", "key", "true")
 	require.Contains(t, s.output(t, 0, "inspect", "key"), "exclusive")
 	require.Contains(t, s.output(t, 0, "ls"), "exclusive")
 	holder.signal(syscall.SIGTERM)
@@ -51,7 +52,7 @@ func TestPollingRejectsUnsupportedFlags(t *testing.T) {
 		"run key --permits 2 --poll 1s true": "leave out --poll",
 	} {
 		code, said := here(map[string]string{"REDIS_URL": string(nowhere(t))}, strings.Fields(line)...)
-		require.Equal(t, codeUsage, code, line)
+		require.Equal(t, exit.Usage, code, line)
 		require.Contains(t, said, text, line)
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 )
 
 // This file finds the mistakes that no retry mends, before the library meets them and can only report their symptoms.
@@ -46,7 +48,7 @@ func (s *server) probe(ctx context.Context, limit time.Duration, warn func(error
 		}
 	}
 	if hopeless {
-		return &exit{code: codeUnreachable, err: errors.Join(all...)}
+		return &exit.Error{Code: exit.Unreachable, Err: errors.Join(all...)}
 	}
 	return nil
 }
@@ -234,7 +236,7 @@ func diagnose(ctx context.Context, node *redis.Options, err error, wherePassword
 	switch text := err.Error(); {
 	case refusesLogin(err) && node.Password == "":
 		return "wants a password: " + wherePassword
-	case refusesLogin(err) && unwrap(node.Password) != node.Password:
+	case refusesLogin(err) && value.Unwrap(node.Password) != node.Password:
 		return "refuses the password, which has quotes or spaces around it: remove them"
 	case refusesLogin(err):
 		return "refuses the user or the password: check them in the URL and in REDISCLI_AUTH"

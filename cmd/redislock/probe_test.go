@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -122,7 +123,7 @@ func TestConnectionVariants(t *testing.T) {
 					require.Empty(t, p.errOut.String(), command)
 					continue
 				}
-				text := p.output(codeUnreachable) + p.errOut.String()
+				text := p.output(exit.Unreachable) + p.errOut.String()
 				require.Contains(t, text, c.says, command)
 				require.NotContains(t, text, "S3cret")
 			}
@@ -139,7 +140,7 @@ func TestSentinelMasterHasItsOwnPassword(t *testing.T) {
 	require.NoError(t, clientOf(t, sentinels.Master).ConfigSet(t.Context(), "requirepass", "S3cret").Err())
 
 	p := site("redis://:S3cret@"+sentinels.Addrs()[0]).start(t, "--sentinel", sentinels.Name, "ls")
-	p.output(codeUnreachable)
+	p.output(exit.Unreachable)
 	require.Contains(t, p.errOut.String(), "add ?password=PASSWORD")
 	site("redis://"+sentinels.Addrs()[0]+"?password=S3cret").output(t, 0, "--sentinel", sentinels.Name, "ls")
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redisserver"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
@@ -148,7 +149,7 @@ func (p *process) code() int {
 	select {
 	case <-p.exited:
 		if status := p.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() {
-			return codeSignal + int(status.Signal())
+			return exit.Signal + int(status.Signal())
 		}
 		return p.cmd.ProcessState.ExitCode()
 	case <-time.After(within):

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -91,7 +92,7 @@ func TestReadmeStepsSignalAToolOnce(t *testing.T) {
 	p := s.start(t, "run", "--ttl", "1m", "--grace", "20s", "key", "--", "sh", "-c", steps, backup, filepath.Join(t.TempDir(), "file"), apart, tool)
 	require.Equal(t, []string{"ready", "ready"}, []string{p.line(), p.line()})
 	p.signal(syscall.SIGTERM)
-	require.Equal(t, "TERM\ndone\n", p.output(codeSignal+int(syscall.SIGTERM)))
+	require.Equal(t, "TERM\ndone\n", p.output(exit.Signal+int(syscall.SIGTERM)))
 }
 
 func TestOnlyAStepInsideTheCommandIsSkippedWithIt(t *testing.T) {

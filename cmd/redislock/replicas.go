@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/pflag"
 )
 
@@ -25,7 +26,7 @@ func (r *replication) Type() string { return "int" }
 func (r *replication) String() string { return strconv.Itoa(r.n) }
 
 func (r *replication) Set(text string) error {
-	if err := (integer[int]{&r.n}).Set(text); err != nil || r.n < 1 {
+	if err := (value.Integer[int]{To: &r.n}).Set(text); err != nil || r.n < 1 {
 		return errReplicas
 	}
 	return nil

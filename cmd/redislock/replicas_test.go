@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -19,7 +20,7 @@ func TestBadReplicasAreAUsageError(t *testing.T) {
 			"--replicas 0": "1 or more", "--replicas -1": "1 or more", "--replicas all": "whole number", "--replicas 1 --quorum": "cannot be used together",
 		} {
 			code, text := here(env, strings.Fields(strings.Replace(command, "FLAGS", flags, 1))...)
-			require.Equal(t, codeUsage, code, text)
+			require.Equal(t, exit.Usage, code, text)
 			require.Contains(t, text, want)
 		}
 	}
@@ -34,7 +35,7 @@ func TestTooFewReplicasAreNoConflict(t *testing.T) {
 	start := func(s site, line string) *process { return s.start(t, strings.Fields(line+" echo ran")...) }
 	fails := func(p *process, cause string) {
 		t.Helper()
-		require.Empty(t, p.output(codeUnreachable))
+		require.Empty(t, p.output(exit.Unreachable))
 		require.Contains(t, p.errOut.String(), cause)
 	}
 
@@ -65,10 +66,10 @@ func TestUnconfirmedTryIsRepeatedWithinItsMinimumHold(t *testing.T) {
 		code                       int
 	}{
 		"the replica catches up":   {minHold: "10m", replica: true},
-		"the replica stays away":   {minHold: "10m", code: codeUnreachable},
-		"another machine is first": {minHold: "10m", replica: true, taken: true, code: codeUnreachable},
-		"the hold is too short":    {minHold: "8s", replica: true, code: codeUnreachable},
-		"a signal ends the pause":  {minHold: "10m", terminated: true, code: codeSignal + int(syscall.SIGTERM)},
+		"the replica stays away":   {minHold: "10m", code: exit.Unreachable},
+		"another machine is first": {minHold: "10m", replica: true, taken: true, code: exit.Unreachable},
+		"the hold is too short":    {minHold: "8s", replica: true, code: exit.Unreachable},
+		"a signal ends the pause":  {minHold: "10m", terminated: true, code: exit.Signal + int(syscall.SIGTERM)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, master, client := serve(t, "--repl-diskless-sync-delay", "0", "--notify-keyspace-events", "Eg")
@@ -95,7 +96,7 @@ func TestUnconfirmedTryIsRepeatedWithinItsMinimumHold(t *testing.T) {
 			_ = p.cmd.Process.Signal(syscall.SIGCONT)
 
 			require.Equal(t, c.code == 0, p.output(c.code) == "ran\n")
-			if c.code == codeUnreachable {
+			if c.code == exit.Unreachable {
 				require.Contains(t, p.errOut.String(), "0 of 1 replicas confirmed")
 			}
 		})
@@ -115,6 +116,6 @@ func TestWaiterDoesNotTakeItselfForAConflict(t *testing.T) {
 	eventually(t, func() bool { return strings.Contains(client.Info(t.Context(), "clients").Val(), "blocked_clients:0") }, "the replica has its place")
 	replica.Kill()
 	holder.signal(syscall.SIGTERM)
-	require.Empty(t, waiter.output(codeUnreachable))
+	require.Empty(t, waiter.output(exit.Unreachable))
 	require.Contains(t, waiter.errOut.String(), "before the replicas answered")
 }

@@ -11,11 +11,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
+	"github.com/stretchr/testify/require"
 )
 
 func TestRestartGuardHoldsAJobBack(t *testing.T) {
@@ -31,7 +31,7 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	require.Contains(t, s.output(t, 0, "inspect", "key"), "kept for a caller that waits; the restart guard holds new locks back")
 	require.Contains(t, s.output(t, 0, "inspect", "other"), "free; the restart guard holds new locks back")
 	limited := s.start(t, "run", "--wait", "1s", "--quiet", "-E", "0", "--restart-guard", "1h", "other", "true")
-	limited.output(codeNotAcquired)
+	limited.output(exit.NotAcquired)
 	require.Contains(t, limited.errOut.String(), "held back for another")
 	require.Regexp(t, `(?s)\n +75 .*restart guard.*\n +76 `, s.output(t, 0, "--help"), "the key is free, so the help must name this cause")
 	waiter.signal(syscall.SIGTERM)
@@ -40,7 +40,7 @@ func TestRestartGuardHoldsAJobBack(t *testing.T) {
 	require.NoError(t, client.FlushAll(t.Context()).Err())
 	require.Equal(t, "ran\n", s.output(t, 0, "try", "--restart-guard", "5s", "--ttl", "5s", "key", "echo", "ran"), "a try waits out the pause")
 	says(t, findings(t, s, 0)["restart guard"], levelOK, "no restart, flush or failover for")
-	s.output(t, codeUsage, "run", "--restart-guard", "1s", "key", "true") // below the TTL
+	s.output(t, exit.Usage, "run", "--restart-guard", "1s", "key", "true") // below the TTL
 }
 
 // pausedFor returns a quorum's refusal in the pause.
@@ -101,12 +101,12 @@ func TestJobsWaitOutThePauseOnAQuorumAndACluster(t *testing.T) {
 				require.Equal(t, "ran", awaitLine(p, "ran"))
 				p.output(0)
 			}
-			require.Regexp(t, "no vote before|held back", start("run -q -E 0 --wait 3s --restart-guard 1h d").output(codeNotAcquired))
+			require.Regexp(t, "no vote before|held back", start("run -q -E 0 --wait 3s --restart-guard 1h d").output(exit.NotAcquired))
 
 			stopped := start("run --restart-guard 1h e")
 			require.Contains(t, stopped.line(), "restart guard")
 			stopped.signal(syscall.SIGTERM)
-			require.Contains(t, stopped.output(codeSignal+int(syscall.SIGTERM)), "ended by signal")
+			require.Contains(t, stopped.output(exit.Signal+int(syscall.SIGTERM)), "ended by signal")
 		})
 	}
 }
@@ -119,7 +119,7 @@ func TestRefusedRestartGuardBeginsNoPause(t *testing.T) {
 		{"try", "--restart-guard", "30", "--min-hold", "1m", "key", "true"},
 	} {
 		refused := s.start(t, args...)
-		refused.output(codeUsage)
+		refused.output(exit.Usage)
 		require.Contains(t, refused.errOut.String(), "--restart-guard must be at least as long as --ttl and --min-hold")
 	}
 	require.Empty(t, client.Keys(t.Context(), "*").Val())
@@ -135,7 +135,7 @@ func TestTryInThePauseDoesNotRepeatAJob(t *testing.T) {
 
 func TestDoctorFindsThatTheRestartGuardCannotWork(t *testing.T) {
 	s, _, _ := serve(t, "--rename-command", "INFO", "")
-	says(t, findings(t, s, codeUnhealthy, "--restart-guard", "30s")["restart guard"], levelProblem, "+info")
+	says(t, findings(t, s, exit.Unhealthy, "--restart-guard", "30s")["restart guard"], levelProblem, "+info")
 }
 
 // A promoted replica has one replica fewer than its predecessor had, and must still take writes.

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -21,17 +22,17 @@ func TestRunHoldsTheLockWhileItsCommandRuns(t *testing.T) {
 	require.NoError(t, err)
 	require.Positive(t, token)
 	require.False(t, free(t, client, "key"))
-	require.Empty(t, s.output(t, codeNotAcquired, "run", "--try", "key", "--", "echo", "no"))
-	require.Empty(t, s.output(t, codeNotAcquired, "run", "--wait", "10ms", "key", "--", "echo", "no"))
+	require.Empty(t, s.output(t, exit.NotAcquired, "run", "--try", "key", "--", "echo", "no"))
+	require.Empty(t, s.output(t, exit.NotAcquired, "run", "--wait", "10ms", "key", "--", "echo", "no"))
 
 	require.NoError(t, client.Del(t.Context(), "key").Err())
-	require.Equal(t, codeLost, p.code())
+	require.Equal(t, exit.Lost, p.code())
 
 	require.Equal(t, "next\n", s.output(t, 7, "run", "--try", "key", "--", "sh", "-c", "echo next; exit 7"))
 	require.True(t, free(t, client, "key"))
 
 	require.Equal(t, "once\n", s.output(t, 0, "run", "--min-hold", "1m", "job", "--", "echo", "once"))
-	require.Empty(t, s.output(t, codeNotAcquired, "run", "--try", "job", "--", "echo", "once"))
+	require.Empty(t, s.output(t, exit.NotAcquired, "run", "--try", "job", "--", "echo", "once"))
 }
 
 func TestASignalEndsTheWait(t *testing.T) {
@@ -42,7 +43,7 @@ func TestASignalEndsTheWait(t *testing.T) {
 		waits := func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }
 		eventually(t, waits, "it waits")
 		p.signal(syscall.SIGINT)
-		require.Equal(t, codeSignal+int(syscall.SIGINT), p.code(), "%s", &p.errOut)
+		require.Equal(t, exit.Signal+int(syscall.SIGINT), p.code(), "%s", &p.errOut)
 		require.False(t, waits())
 	}
 }
@@ -54,22 +55,22 @@ func TestExitCodes(t *testing.T) {
 		code int
 		args []string
 	}{
-		"unreachable":      {codeUnreachable, []string{"run", "--try", "key", "--", "true"}},
-		"ls unreachable":   {codeUnreachable, []string{"ls"}},
-		"doctor":           {codeUnreachable, []string{"doctor"}},
-		"no command":       {codeUsage, []string{"run", "key"}},
-		"no key":           {codeUsage, []string{"run", "--", "true"}},
-		"unknown flag":     {codeUsage, []string{"run", "--unknown"}},
-		"unknown command":  {codeUsage, []string{"unknown"}},
-		"reserved key":     {codeUsage, []string{"run", "redislock:x", "--", "true"}},
-		"grace":            {codeUsage, []string{"run", "--ttl", "3s", "--grace", "2s", "key", "--", "true"}},
-		"try and wait":     {codeUsage, []string{"run", "--try", "--wait", "1s", "key", "--", "true"}},
-		"several URLs":     {codeUsage, []string{"ls", "--url", "redis://a", "--url", "redis://b"}},
-		"two topologies":   {codeUsage, []string{"ls", "--cluster", "--quorum"}},
-		"a quorum of one":  {codeUsage, []string{"ls", "--quorum"}},
-		"not found":        {codeNotFound, []string{"run", "key", "--", "no-such-command"}},
-		"no such path":     {codeNotFound, []string{"run", "key", "--", "/no/such/command"}},
-		"not a program":    {codeCannotRun, []string{"run", "key", "--", "/"}},
+		"unreachable":      {exit.Unreachable, []string{"run", "--try", "key", "--", "true"}},
+		"ls unreachable":   {exit.Unreachable, []string{"ls"}},
+		"doctor":           {exit.Unreachable, []string{"doctor"}},
+		"no command":       {exit.Usage, []string{"run", "key"}},
+		"no key":           {exit.Usage, []string{"run", "--", "true"}},
+		"unknown flag":     {exit.Usage, []string{"run", "--unknown"}},
+		"unknown command":  {exit.Usage, []string{"unknown"}},
+		"reserved key":     {exit.Usage, []string{"run", "redislock:x", "--", "true"}},
+		"grace":            {exit.Usage, []string{"run", "--ttl", "3s", "--grace", "2s", "key", "--", "true"}},
+		"try and wait":     {exit.Usage, []string{"run", "--try", "--wait", "1s", "key", "--", "true"}},
+		"several URLs":     {exit.Usage, []string{"ls", "--url", "redis://a", "--url", "redis://b"}},
+		"two topologies":   {exit.Usage, []string{"ls", "--cluster", "--quorum"}},
+		"a quorum of one":  {exit.Usage, []string{"ls", "--quorum"}},
+		"not found":        {exit.NotFound, []string{"run", "key", "--", "no-such-command"}},
+		"no such path":     {exit.NotFound, []string{"run", "key", "--", "/no/such/command"}},
+		"not a program":    {exit.CannotRun, []string{"run", "key", "--", "/"}},
 		"help is no error": {0, []string{"run", "--help"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -78,7 +79,7 @@ func TestExitCodes(t *testing.T) {
 			p.output(c.code)
 			if c.code != 0 && name != "doctor" {
 				warning := ""
-				if c.code == codeUnreachable { // the client's random pauses between dials may add up to the 2.5 s after which it is logged
+				if c.code == exit.Unreachable { // the client's random pauses between dials may add up to the 2.5 s after which it is logged
 					warning = `(time=\S+ level=WARN msg="redislock: requests are not served, [^\n]+\n)?`
 				}
 				require.Regexp(t, `(?s)^`+warning+`redislock: .+\n$`, p.errOut.String())
@@ -104,7 +105,7 @@ func TestLeadRunsItsCommandWhileItLeads(t *testing.T) {
 	second := s.start(t, "lead", "--ttl", "3s", "key", "--", "sh", "-c", "echo $REDISLOCK_TOKEN; exit 5")
 	eventually(t, func() bool { return client.ZCard(t.Context(), "redislock:queue:{key}").Val() == 1 }, "it waits")
 	first.signal(syscall.SIGTERM)
-	require.Equal(t, codeSignal+int(syscall.SIGTERM), first.code())
+	require.Equal(t, exit.Signal+int(syscall.SIGTERM), first.code())
 	require.Contains(t, first.errOut.String(), `the command was terminated: "key"`)
 	require.Greater(t, second.line(), again)
 	require.Equal(t, 5, second.code())
@@ -115,7 +116,7 @@ func TestLeadRunsItsCommandWhileItLeads(t *testing.T) {
 func TestLockLossDetectedAfterTheCommandExits(t *testing.T) {
 	s, _, client := serve(t)
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "default", "resetchannels").Err()) // nor may it be told
-	for command, code := range map[string]int{"run": codeLost, "lead": 5} {
+	for command, code := range map[string]int{"run": exit.Lost, "lead": 5} {
 		file := filepath.Join(t.TempDir(), "go on")
 		p := s.start(t, command, "--ttl", "1m", "key", "--", "sh", "-c", `echo ready; while ! [ -e "$0" ]; do sleep 0.01; done; exit 5`, file)
 		require.Equal(t, "ready", p.line())
@@ -142,5 +143,5 @@ func TestCommandContinuesWhenNobodyReadsTheLog(t *testing.T) {
 	eventually(t, func() bool { return !free(t, client, "key") }, "it has the lock")
 	require.NoError(t, client.Del(t.Context(), "key").Err())
 	_ = cmd.Wait()
-	require.Equal(t, codeLost, cmd.ProcessState.ExitCode(), "%v", cmd.ProcessState)
+	require.Equal(t, exit.Lost, cmd.ProcessState.ExitCode(), "%v", cmd.ProcessState)
 }

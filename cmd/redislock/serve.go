@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	redislockui "github.com/redislock/redislock/ui"
 	"github.com/spf13/cobra"
 )
@@ -48,7 +50,7 @@ $` + breakToken + ` (at least 16 bytes). The page asks for the token and a reaso
 			if breaks {
 				token, _ := a.server.env(breakToken)
 				if token = strings.TrimSpace(token); token == "" {
-					return usage("--break needs a token in $" + breakToken)
+					return exit.Usagef("--break needs a token in $" + breakToken)
 				}
 				opts = append(opts, redislockui.WithBreak(token))
 			}
@@ -70,13 +72,13 @@ $` + breakToken + ` (at least 16 bytes). The page asks for the token and a reaso
 
 // listenAddress reads --listen. A port alone is on this machine only.
 func listenAddress(text string) (string, error) {
-	text = unwrap(text)
+	text = value.Unwrap(text)
 	if _, err := strconv.ParseUint(text, 10, 16); err == nil {
 		text = "127.0.0.1:" + text
 	}
 	_, port, _ := net.SplitHostPort(text)
 	if _, err := net.LookupPort("tcp", port); err != nil || port == "" || strings.Contains(text, "@") {
-		return "", usage("--listen must be an address and a port, such as 127.0.0.1:8092")
+		return "", exit.Usagef("--listen must be an address and a port, such as 127.0.0.1:8092")
 	}
 	return text, nil
 }
@@ -85,31 +87,31 @@ func listenAddress(text string) (string, error) {
 func (a *app) serve(ctx context.Context, page *redislockui.Page, address string) error {
 	listener, err := net.Listen("tcp", address)
 	if err != nil {
-		return usage("--listen: %w", err)
+		return exit.Usagef("--listen: %w", err)
 	}
 	var handler http.Handler = page
 	if addr := listener.Addr().(*net.TCPAddr); addr.IP.IsLoopback() {
 		handler = onlyLocal(page)
 	} else {
-		a.warn(fmt.Errorf("anyone who can reach %s can see the locks", addr))
+		a.Warn(fmt.Errorf("anyone who can reach %s can see the locks", addr))
 	}
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute}
 	server.RegisterOnShutdown(page.Close)
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve(listener) }() // ends with Shutdown or Close
 	where := fmt.Sprintf("http://%s/", listener.Addr())
-	if a.json {
-		a.print(a.out, map[string]string{"url": where})
+	if a.JSON {
+		a.Print(a.Out, map[string]string{"url": where})
 	} else {
-		fmt.Fprintln(a.out, where)
+		fmt.Fprintln(a.Out, where)
 	}
-	if err := a.out.failure(); err != nil {
+	if err := a.Out.Failure(); err != nil {
 		_ = server.Close()
 		return err
 	}
 	select {
 	case err := <-ended:
-		return &exit{code: codeCannotRun, err: err}
+		return &exit.Error{Code: exit.CannotRun, Err: err}
 	case <-ctx.Done():
 	}
 	bounded, cancel := context.WithTimeout(context.Background(), time.Second)

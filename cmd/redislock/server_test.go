@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/maintnotifications"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -61,5 +62,5 @@ func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 		require.NoError(t, clients[0].Set(t.Context(), "key", flags, 0).Err())
 		discard(clients...)
 	}
-	nowhere(t).output(t, codeUsage, "--failover-cluster", "ls")
+	nowhere(t).output(t, exit.Usage, "--failover-cluster", "ls")
 }

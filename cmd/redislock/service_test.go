@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -21,7 +22,7 @@ func TestExitsWithTheSignalThatStoppedIt(t *testing.T) {
 	stop := func(p *process, sig syscall.Signal) {
 		t.Helper()
 		p.signal(sig)
-		require.Equal(t, codeSignal+int(sig), p.code(), "%s", &p.errOut)
+		require.Equal(t, exit.Signal+int(sig), p.code(), "%s", &p.errOut)
 		require.Equal(t, -1, p.cmd.ProcessState.ExitCode(), "%v after %v", p.cmd.ProcessState, sig)
 	}
 	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP} {
@@ -53,11 +54,11 @@ func TestOnlyAConflictIsQuietAndUsesTheConflictExitCode(t *testing.T) {
 	}{
 		"try -E 9 taken true":                              {9, "taken"},
 		"-q run -w 0.2 --conflict-exit-code 0 taken true":  {0, ""},
-		"try -q taken true":                                {codeNotAcquired, ""},
+		"try -q taken true":                                {exit.NotAcquired, ""},
 		"try -q -E 0 key -c 'exit 75'":                     {75, ""},
-		"try -q -E 0 key no-such-command":                  {codeNotFound, "not found"},
-		"try -q -E 0 -u " + string(nowhere(t)) + " k true": {codeUnreachable, "no such file"},
-		"run -q key $REDISLOCK run -q -E 0 key true":       {codeNotAcquired, "for ever"},
+		"try -q -E 0 key no-such-command":                  {exit.NotFound, "not found"},
+		"try -q -E 0 -u " + string(nowhere(t)) + " k true": {exit.Unreachable, "no such file"},
+		"run -q key $REDISLOCK run -q -E 0 key true":       {exit.NotAcquired, "for ever"},
 	} {
 		p := s.script(t, "exec $REDISLOCK "+line)
 		require.Empty(t, p.output(want.code), line)
@@ -119,7 +120,7 @@ func TestAJobThatIsStoppedBeforeItsTurnIsNoSuccess(t *testing.T) {
 		p := start()
 		awaitWaiter(t, client, key)
 		p.signal(syscall.SIGTERM)
-		require.Empty(t, p.output(codeSignal+int(syscall.SIGTERM)), key)
+		require.Empty(t, p.output(exit.Signal+int(syscall.SIGTERM)), key)
 	}
 	stop("shop:prod:reindex", func() *process { return fromReadme(t, s, retried) })
 	stop("shop:prod:scheduler", func() *process { return fromReadme(t, s, unit) })
@@ -142,7 +143,7 @@ func TestDocumentedACLUserWorks(t *testing.T) {
 
 	for line, remedy := range map[string]string{"ls": "+scan +getrange", "inspect key": "--prefix", "try key true": "--prefix"} {
 		refused := s.start(t, strings.Fields(line)...)
-		refused.output(codeUnreachable)
+		refused.output(exit.Unreachable)
 		require.Contains(t, refused.errOut.String(), remedy)
 	}
 	require.NoError(t, client.Do(t.Context(), "acl", "setuser", "locker", "+scan", "+getrange").Err())
@@ -193,7 +194,7 @@ func TestQuestionOfBreakIsJSONToo(t *testing.T) {
 	s, _, _ := serve(t)
 	s.start(t, "run", "key", "-c", "echo ready; exec sleep 100").line()
 	p := s.start(t, "--json", "break", "key")
-	p.output(codeNotAcquired)
+	p.output(exit.NotAcquired)
 	require.Contains(t, p.errOut.String(), "[y/N]")
 	for line := range strings.Lines(p.errOut.String()) {
 		require.True(t, json.Valid([]byte(line)), line)

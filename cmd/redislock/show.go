@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/spf13/cobra"
 )
@@ -43,7 +46,7 @@ locks, a leader may be shown as exclusive; inspect always tells.`,
 }
 
 func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string) error {
-	table := newTable("KEY", "MODE", "HOLDER", "HOST", "PID", "LEASE LEFT", "WAITING", "HELD FOR")
+	table := output.NewTable("KEY", "MODE", "HOLDER", "HOST", "PID", "LEASE LEFT", "WAITING", "HELD FOR")
 	var failures []error
 	var all []redislock.Info
 	for info, err := range m.Locks(ctx, pattern) {
@@ -55,17 +58,17 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 	}
 	gaps := survey.GapsOf(ctx, failures, len(all))
 	if gaps.Away != nil {
-		a.notice("%s: %w", nodesAway, gaps.Away)
+		a.Notice("%s: %w", nodesAway, gaps.Away)
 	}
 	slices.SortFunc(all, func(x, y redislock.Info) int { return strings.Compare(x.Key, y.Key) })
 	var leads []bool
-	if !a.json {
+	if !a.JSON {
 		leads = findLeaders(ctx, m, all)
 	}
 	for i, info := range all {
 		s := a.jsonOf(info)
-		if a.json {
-			a.print(a.out, s)
+		if a.JSON {
+			a.Print(a.Out, s)
 			continue
 		}
 		mode, waiting := modeOf(info), counted(s.Waiting, s.WaitingUnknown)
@@ -73,14 +76,14 @@ func (a *app) list(ctx context.Context, m *redislock.LockManager, pattern string
 			mode = "leader"
 		}
 		if len(info.Holders) == 0 {
-			table.row(shown(info.Key), mode, "(nobody)", "-", "-", left(info.FreeIn), waiting, "-")
+			table.Row(output.Shown(info.Key), mode, "(nobody)", "-", "-", left(info.FreeIn), waiting, "-")
 		}
 		for _, p := range info.Holders {
-			table.row(shown(info.Key), mode, ownerOf(p), shown(p.Host), number(p.PID), left(p.Left), waiting, age(info, p))
+			table.Row(output.Shown(info.Key), mode, ownerOf(p), output.Shown(p.Host), number(p.PID), left(p.Left), waiting, age(info, p))
 		}
 	}
-	if !a.json && (len(all) > 0 || gaps.Err == nil) { // an empty table would say that nothing is held
-		table.print(a.out)
+	if !a.JSON && (len(all) > 0 || gaps.Err == nil) { // an empty table would say that nothing is held
+		table.Print(a.Out)
 	}
 	if len(all)+len(failures) == 0 && !strings.HasPrefix(pattern, "*") {
 		a.hintAtPrefix(ctx, m, pattern)
@@ -159,14 +162,14 @@ begin and end between two polls.`,
 		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if every < 10*time.Millisecond {
-				return usage("--every must be 10ms or more")
+				return exit.Usagef("--every must be 10ms or more")
 			}
 			return a.looking(cmd.Context(), func(ctx context.Context, m *redislock.LockManager) error {
 				return a.watch(ctx, m, args[0], every)
 			})
 		},
 	}
-	durationVar(cmd.Flags(), &every, "every", "", time.Second, "how often to poll")
+	value.DurationVar(cmd.Flags(), &every, "every", "", time.Second, "how often to poll")
 	return cmd
 }
 
@@ -178,7 +181,7 @@ func (a *app) watch(ctx context.Context, m *redislock.LockManager, key string, e
 	a.show(info)
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
-	for last, failing := whoIsThere(info), false; a.out.failure() == nil; failing = err != nil {
+	for last, failing := whoIsThere(info), false; a.Out.Failure() == nil; failing = err != nil {
 		select {
 		case <-ctx.Done():
 		case <-ticker.C:
@@ -188,13 +191,13 @@ func (a *app) watch(ctx context.Context, m *redislock.LockManager, key string, e
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err != nil && !failing:
-			a.warn(err)
+			a.Warn(err)
 		case err == nil && !reflect.DeepEqual(now, last):
 			a.showChange(info)
 			last = now
 		}
 	}
-	return a.out.failure()
+	return a.Out.Failure()
 }
 
 // whoIsThere returns the parts of info whose changes are worth showing, which excludes the time and the remaining
@@ -220,7 +223,7 @@ func (a *app) looking(parent context.Context, look func(context.Context, *redisl
 	defer closeAll()
 	ctx := a.catchSignals(parent)
 	defer a.signals.close()
-	if err := a.server.probe(ctx, probeWithin, a.warn); err != nil {
+	if err := a.server.probe(ctx, probeWithin, a.Warn); err != nil {
 		return failure(err)
 	}
 	return failure(look(ctx, m))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/stretchr/testify/require"
@@ -61,7 +62,7 @@ func TestHolderAndWaitersAreShown(t *testing.T) {
 	require.Zero(t, next().Waiting)
 	require.NoError(t, waiter.Unlock())
 	watch.signal(syscall.SIGINT)
-	require.Equal(t, codeSignal+int(syscall.SIGINT), watch.code())
+	require.Equal(t, exit.Signal+int(syscall.SIGINT), watch.code())
 }
 
 func TestTopologies(t *testing.T) {

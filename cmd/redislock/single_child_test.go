@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -35,7 +36,7 @@ func TestSingleChildKeepsSignalsFromTheJobsOfADaemon(t *testing.T) {
 func TestSingleChildLeavesNoProcessBehind(t *testing.T) {
 	const job = `trap 'echo terminated; exit' TERM; echo ready; while :; do sleep 0.05; done`
 	s, _, _ := serve(t)
-	for how, code := range map[string]int{"lost": codeLost, "terminated": codeSignal + int(syscall.SIGTERM)} {
+	for how, code := range map[string]int{"lost": exit.Lost, "terminated": exit.Signal + int(syscall.SIGTERM)} {
 		p := s.start(t, "run", "--single-child", "--ttl", "3h", "--grace", "1h", how, "--", "sh", "-c", `sh -c "$0" & wait`, job)
 		require.Equal(t, "ready", p.line())
 		if how == "lost" {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -47,7 +48,7 @@ func TestAStalledLogHoldsUpNoRelease(t *testing.T) {
 		require.Equal(t, "done", p.line())
 		eventually(t, func() bool { return free(t, client, "key") }, "the key is free")
 		logs(errLeftovers.Error())
-		p.output(codeUnfinished)
+		p.output(exit.Unfinished)
 	}
 }
 

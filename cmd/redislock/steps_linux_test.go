@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -21,10 +22,10 @@ func TestWhichLeftoversFailTheJob(t *testing.T) {
 		script string
 		code   int
 	}{
-		"work":                             {`sh -c "$stay" &`, codeUnfinished},
-		"a reader in another session":      {`setsid -w bash -c 'echo dump > >(sh -c "$stay")'`, codeUnfinished},
-		"a reader whose pipe a daemon has": {`(setsid -f $idle) > >(sh -c "$stay")`, codeUnfinished},
-		"work that sleeps":                 {`(sleep 100 & echo $! >"$file"; wait; echo work) &`, codeUnfinished},
+		"work":                             {`sh -c "$stay" &`, exit.Unfinished},
+		"a reader in another session":      {`setsid -w bash -c 'echo dump > >(sh -c "$stay")'`, exit.Unfinished},
+		"a reader whose pipe a daemon has": {`(setsid -f $idle) > >(sh -c "$stay")`, exit.Unfinished},
+		"work that sleeps":                 {`(sleep 100 & echo $! >"$file"; wait; echo work) &`, exit.Unfinished},
 		"a lone sleep":                     {`sleep 100 & echo $! >"$file"`, 0},
 		"a daemon":                         {`setsid -f sh -c "$stay" </dev/null`, 0},
 		"a daemon with the job's input":    {`setsid -f sh -c "$stay"`, 0},

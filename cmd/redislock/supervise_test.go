@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
 
@@ -55,7 +56,7 @@ func TestSignalsArePassedOnToTheWholeGroup(t *testing.T) {
 	p := s.start(t, "run", "key", "--", "sh", "-c", "echo ready; exec sleep 100")
 	require.Equal(t, "ready", p.line())
 	p.signal(syscall.SIGTERM)
-	require.Equal(t, codeSignal+int(syscall.SIGTERM), p.code())
+	require.Equal(t, exit.Signal+int(syscall.SIGTERM), p.code())
 }
 
 func TestALostLockEndsTheWholeGroupWithinASecond(t *testing.T) {
@@ -67,7 +68,7 @@ func TestALostLockEndsTheWholeGroupWithinASecond(t *testing.T) {
 		require.NoError(t, client.Set(t.Context(), key, "another", 0).Err())
 		due := time.Now().Add(2 * time.Second) // the next renewal tells: a third of the TTL later, at most
 		late := ends(t, gone).Sub(due)
-		require.Equal(t, codeLost, p.code())
+		require.Equal(t, exit.Lost, p.code())
 		require.Equal(t, "another", client.Get(t.Context(), key).Val())
 		return late
 	})
@@ -94,9 +95,9 @@ func TestTheCommandIsGoneBeforeTheLeaseEndsIfRedisFreezes(t *testing.T) {
 		frozen := time.Now()
 		politeEnd, stubbornEnd := ends(t, politeGone), ends(t, stubbornGone)
 		require.True(t, politeEnd.After(frozen))
-		require.Equal(t, codeLost, polite.code())
-		require.Equal(t, codeLost, p.code())
-		s.output(t, codeUnreachable, "run", "--wait", "100ms", "c", "--", "true") // not: taken
+		require.Equal(t, exit.Lost, polite.code())
+		require.Equal(t, exit.Lost, p.code())
+		s.output(t, exit.Unreachable, "run", "--wait", "100ms", "c", "--", "true") // not: taken
 		// The stubborn one is killed as its lease ends.
 		return max(politeEnd.Sub(lease)+200*time.Millisecond, stubbornEnd.Sub(frozen)-3500*time.Millisecond)
 	})
@@ -140,8 +141,8 @@ func TestScriptsThatTheKernelCannotStart(t *testing.T) {
 		says string
 	}{
 		"exit $1\n":                 {7, ""},
-		"#!/bin/sh\r\nexit $1\r\n":  {codeNotFound, "Windows line endings"},
-		"#!/no/such/shell\nexit $1": {codeNotFound, "interpreter"},
+		"#!/bin/sh\r\nexit $1\r\n":  {exit.NotFound, "Windows line endings"},
+		"#!/no/such/shell\nexit $1": {exit.NotFound, "interpreter"},
 	} {
 		path := filepath.Join(t.TempDir(), "script")
 		// Another process writes it: a descriptor of this one could be inherited, and keep the file busy.
@@ -158,7 +159,7 @@ func TestLeftoverProcessesAreKilledBeforeRelease(t *testing.T) {
 	path, gone := alive(t)
 	p := s.start(t, "run", "key", "--", "sh", "-c", `exec 9>"$0"; (trap '' TERM; echo ready; : > "$0.ready"; while :; do sleep 0.1; done) & while ! [ -e "$0.ready" ]; do sleep 0.01; done`, path)
 	require.Equal(t, "ready", p.line())
-	require.Equal(t, codeUnfinished, p.code())
+	require.Equal(t, exit.Unfinished, p.code())
 	select {
 	case <-gone:
 	case <-time.After(30 * time.Second): // it never ends by itself
@@ -186,7 +187,7 @@ func TestACommandIsNotTakenFromARelativeOrMissingPATH(t *testing.T) {
 	s, _, _ := serve(t)
 	dir := t.TempDir()
 	require.NoError(t, os.Symlink(shell, filepath.Join(dir, "sh")))
-	for setup, code := range map[string]int{`export PATH="$0"`: 0, "export PATH=.": codeCannotRun, "unset PATH": codeNotFound} {
+	for setup, code := range map[string]int{`export PATH="$0"`: 0, "export PATH=.": exit.CannotRun, "unset PATH": exit.NotFound} {
 		s.script(t, `cd "$0"; `+setup+`; exec $REDISLOCK run key -- sh -c :`, dir).output(code)
 	}
 }

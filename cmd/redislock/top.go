@@ -14,6 +14,9 @@ import (
 
 	"github.com/mattn/go-runewidth"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
@@ -42,11 +45,11 @@ most a fifth of its time scanning.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
 			case b.every < 100*time.Millisecond:
-				return usage("--every must be 100ms or more")
+				return exit.Usagef("--every must be 100ms or more")
 			case survey.Orders[b.sort] == nil:
-				return usage("--sort must be waiting, held, lease or key")
+				return exit.Usagef("--sort must be waiting, held, lease or key")
 			case b.rows < 1:
-				return usage("--rows must be 1 or more")
+				return exit.Usagef("--rows must be 1 or more")
 			}
 			pattern := "*"
 			if len(args) > 0 {
@@ -57,9 +60,9 @@ most a fifth of its time scanning.`,
 			})
 		},
 	}
-	durationVar(cmd.Flags(), &b.every, "every", "", 2*time.Second, "how often to refresh")
+	value.DurationVar(cmd.Flags(), &b.every, "every", "", 2*time.Second, "how often to refresh")
 	cmd.Flags().StringVar(&b.sort, "sort", "waiting", "sort by waiting, held, lease or key")
-	integerVar(cmd.Flags(), &b.rows, "rows", "", 20, "how many locks to show; a terminal shows as many as fit")
+	value.IntegerVar(cmd.Flags(), &b.rows, "rows", "", 20, "how many locks to show; a terminal shows as many as fit")
 	return cmd
 }
 
@@ -80,11 +83,11 @@ type reading struct {
 }
 
 func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string, b board) error {
-	onScreen := a.out.isTerminal() && !a.json
+	onScreen := a.Out.IsTerminal() && !a.JSON
 	if onScreen {
 		// Switch to the alternate screen, hide the cursor and cut long lines; then restore all three.
-		fmt.Fprint(a.out, "\x1b[?1049h\x1b[?25l\x1b[?7l")
-		defer fmt.Fprint(a.out, "\x1b[?7h\x1b[?25h\x1b[?1049l")
+		fmt.Fprint(a.Out, "\x1b[?1049h\x1b[?25l\x1b[?7l")
+		defer fmt.Fprint(a.Out, "\x1b[?7h\x1b[?25h\x1b[?1049l")
 		var restore func()
 		ctx, restore = untilQ(ctx)
 		defer restore()
@@ -104,15 +107,15 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 		}
 		slices.SortFunc(r.Locks, func(x, y survey.Lock) int { return survey.Orders[b.sort](&x, &y) })
 		switch {
-		case a.json:
+		case a.JSON:
 			a.printReading(r, g, b)
 		case onScreen:
-			draw(a.out, r, g)
+			draw(a.Out, r, g)
 		default:
-			writeBoard(a.out, r, g, b.rows, math.MaxInt)
-			fmt.Fprintln(a.out)
+			writeBoard(a.Out, r, g, b.rows, math.MaxInt)
+			fmt.Fprintln(a.Out)
 		}
-		if err := a.out.failure(); err != nil {
+		if err := a.Out.Failure(); err != nil {
 			return err
 		}
 		timer := time.NewTimer(max(b.every-r.Took, 4*r.Busy))
@@ -131,7 +134,7 @@ func (a *app) printReading(r *survey.Reading, g *survey.Graph, b board) {
 		Handovers: r.Handovers, Top: []survey.State{}, WaitingUnknown: r.WaitingUnknown,
 	}
 	for _, key := range g.Deadlocked() {
-		line.Deadlocks = append(line.Deadlocks, shown(key))
+		line.Deadlocks = append(line.Deadlocks, output.Shown(key))
 	}
 	if r.Err != nil {
 		line.Error = r.Err.Error()
@@ -142,17 +145,17 @@ func (a *app) printReading(r *survey.Reading, g *survey.Graph, b board) {
 	for i := range r.Locks[:min(b.rows, len(r.Locks))] {
 		line.Top = append(line.Top, g.State(&r.Locks[i]))
 	}
-	a.print(a.out, line)
+	a.Print(a.Out, line)
 }
 
 // draw puts as much on the terminal as fits, in one piece, so that it does not flicker.
-func draw(screen *output, r *survey.Reading, g *survey.Graph) {
-	size := screen.size()
+func draw(screen *output.Stream, r *survey.Reading, g *survey.Graph) {
+	size := screen.Size()
 	if size == nil || size.Row == 0 || size.Col == 0 {
 		size = &unix.Winsize{Row: 24, Col: 80} // for terminals that report no size
 	}
 	var text, frame bytes.Buffer
-	writeBoard(&text, r, g, max(1, int(size.Row)-4), min(max(24, int(size.Col)/3), widestColumn))
+	writeBoard(&text, r, g, max(1, int(size.Row)-4), min(max(24, int(size.Col)/3), output.WidestColumn))
 	frame.WriteString("\x1b[H")
 	for i, line := range strings.Split(strings.TrimRight(text.String(), "\n"), "\n") {
 		if i == int(size.Row) {
@@ -179,23 +182,23 @@ func writeBoard(w io.Writer, r *survey.Reading, g *survey.Graph, rows, keyWidth 
 		r.At.Format(time.TimeOnly), counted(len(r.Locks), r.Err != nil), counted(r.Contended, r.WaitingUnknown),
 		counted(r.Waiting, r.WaitingUnknown), handovers, r.Took.Round(time.Millisecond))
 	if r.Away != nil {
-		fmt.Fprintln(w, nodesAway+":", printable(message(r.Away)))
+		fmt.Fprintln(w, nodesAway+":", output.Printable(output.Message(r.Away)))
 	}
 	if r.Err != nil {
-		fmt.Fprintln(w, "some locks may be missing:", printable(message(r.Err)))
+		fmt.Fprintln(w, "some locks may be missing:", output.Printable(output.Message(r.Err)))
 	}
 	if keys := g.Deadlocked(); len(keys) > 0 { // their rows may be too far down
 		for i := range keys {
-			keys[i] = narrowed(shown(keys[i]), keyWidth)
+			keys[i] = narrowed(output.Shown(keys[i]), keyWidth)
 		}
 		fmt.Fprintln(w, "possible deadlock:", strings.Join(keys, " "))
 	}
-	t := newTable("WAITING", "HELD FOR", "LEASE LEFT", "KEY", "MODE", "HOLDER", "HOST", "PID")
+	t := output.NewTable("WAITING", "HELD FOR", "LEASE LEFT", "KEY", "MODE", "HOLDER", "HOST", "PID")
 	for _, l := range r.Locks[:min(rows, len(r.Locks))] {
 		holder, host, pid, lease, held := "(nobody)", "-", "-", left(l.FreeIn), "-"
 		if len(l.Holders) > 0 {
 			p := l.Holders[0]
-			holder, host, pid, lease = narrowed(ownerOf(p), keyWidth), shown(p.Host), number(p.PID), left(p.Left)
+			holder, host, pid, lease = narrowed(ownerOf(p), keyWidth), output.Shown(p.Host), number(p.PID), left(p.Left)
 			if held = l.For.Truncate(time.Second).String(); l.AtLeast {
 				held = "≥ " + held
 			}
@@ -206,7 +209,7 @@ func writeBoard(w io.Writer, r *survey.Reading, g *survey.Graph, rows, keyWidth 
 		} else if l.Leader {
 			mode = "leader"
 		}
-		t.row(counted(l.QueueLen, l.WaitingUnknown), held, lease, narrowed(shown(l.Key), keyWidth), mode, holder+andMore(l.Info), host, pid)
+		t.Row(counted(l.QueueLen, l.WaitingUnknown), held, lease, narrowed(output.Shown(l.Key), keyWidth), mode, holder+andMore(l.Info), host, pid)
 	}
-	t.print(w)
+	t.Print(w)
 }

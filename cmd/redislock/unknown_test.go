@@ -9,6 +9,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
@@ -58,7 +59,7 @@ func TestQuorumIsShownWithoutItsWaitersAndDespiteADeadNode(t *testing.T) {
 	require.Empty(t, r.Error)
 
 	nodes[1].Kill()
-	require.Empty(t, s.output(t, codeUnreachable, with("ls", "parcel:*")...), "a majority is an outage")
+	require.Empty(t, s.output(t, exit.Unreachable, with("ls", "parcel:*")...), "a majority is an outage")
 }
 
 func TestClusterIsShownWithoutItsPauseAndItsDeadMaster(t *testing.T) {
@@ -72,5 +73,5 @@ func TestClusterIsShownWithoutItsPauseAndItsDeadMaster(t *testing.T) {
 	top := s.start(t, "--cluster", "top")
 	require.Contains(t, top.line(), "taken: not known  contended: not known  waiters: not known")
 	require.Contains(t, top.line(), "some locks may be missing")
-	require.Empty(t, s.output(t, codeUnreachable, "--cluster", "ls"))
+	require.Empty(t, s.output(t, exit.Unreachable, "--cluster", "ls"))
 }

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -19,7 +21,7 @@ import (
 // This file answers mistakes on the command line. Any argument may be a password in the wrong place, so these errors
 // never repeat one, as those of cobra and pflag do.
 
-var errHelpWithArguments = usage("-h and --help take no other arguments, and nothing was done: " +
+var errHelpWithArguments = exit.Usagef("-h and --help take no other arguments, and nothing was done: " +
 	"name a host with --url HOST:PORT, and put -- before a command")
 
 // elsewhere says what to do in place of flags that redis-cli and flock(1) have.
@@ -58,46 +60,46 @@ func flagError(cmd *cobra.Command, err error) error {
 		}
 		switch {
 		case cmd.Flags().Lookup("listen") != nil && slices.Contains([]string{"--host", "--port", "-p"}, name):
-			return usage("unknown flag %s: use --listen HOST:PORT for the page, and --url HOST:PORT for Redis", name)
+			return exit.Usagef("unknown flag %s: use --listen HOST:PORT for the page, and --url HOST:PORT for Redis", name)
 		case elsewhere[name] != "":
-			return usage("unknown flag %s: %s", name, elsewhere[name])
+			return exit.Usagef("unknown flag %s: %s", name, elsewhere[name])
 		case len(group) > 1:
-			return usage("unknown flag: long flags begin with two dashes (%s)", see)
+			return exit.Usagef("unknown flag: long flags begin with two dashes (%s)", see)
 		case flagName.MatchString(name):
-			return usage("unknown flag %s (%s)", name, see)
+			return exit.Usagef("unknown flag %s (%s)", name, see)
 		}
 	}
 	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
-		return usage("--%s needs a value (%s)", e.GetFlag().Name, see)
+		return exit.Usagef("--%s needs a value (%s)", e.GetFlag().Name, see)
 	}
 	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
 		switch flag := e.GetFlag(); {
 		case errors.Is(err, errTryWaits):
-			return usage("%w", errTryWaits)
-		case errors.Is(err, errDuration):
-			return usage("--%s %w", flag.Name, errDuration)
-		case errors.Is(err, errInterval):
-			return usage("--%s %w", flag.Name, errInterval)
+			return exit.Usagef("%w", errTryWaits)
+		case errors.Is(err, value.ErrDuration):
+			return exit.Usagef("--%s %w", flag.Name, value.ErrDuration)
+		case errors.Is(err, value.ErrInterval):
+			return exit.Usagef("--%s %w", flag.Name, value.ErrInterval)
 		case errors.Is(err, errReplicas):
-			return usage("--%s %w", flag.Name, errReplicas)
+			return exit.Usagef("--%s %w", flag.Name, errReplicas)
 		case flag.Value.Type() == "bool":
-			return usage("--%s takes no value", flag.Name)
+			return exit.Usagef("--%s takes no value", flag.Name)
 		default:
-			return usage("--%s must be a whole number", flag.Name)
+			return exit.Usagef("--%s must be a whole number", flag.Name)
 		}
 	}
-	return usage("unknown flag (%s)", see)
+	return exit.Usagef("unknown flag (%s)", see)
 }
 
 var allSet = regexp.MustCompile(`\[([a-z -]+)\] were all set$`)
 
 // groupError rewords cobra's error for flags that exclude each other.
-func groupError(err error) *exit {
+func groupError(err error) *exit.Error {
 	names := allSet.FindStringSubmatch(err.Error())
 	if names == nil {
-		return usage("%w", err)
+		return exit.Usagef("%w", err)
 	}
-	return usage("--%s cannot be used together", strings.ReplaceAll(names[1], " ", " and --"))
+	return exit.Usagef("--%s cannot be used together", strings.ReplaceAll(names[1], " ", " and --"))
 }
 
 // arguments checks how many arguments a subcommand has, and that the server's URL is not among them.
@@ -110,11 +112,11 @@ func arguments(least, most int) cobra.PositionalArgs {
 		case least == 0 && len(args) > 0 && serverURL.MatchString(args[0]):
 			return errURLAsArgument
 		case len(args) < least:
-			return usage("the %s is missing: %s", strings.ToLower(strings.Fields(cmd.Use)[1]), cmd.UseLine())
+			return exit.Usagef("the %s is missing: %s", strings.ToLower(strings.Fields(cmd.Use)[1]), cmd.UseLine())
 		case len(args) > most && strings.Contains(cmd.Use, "PATTERN"):
-			return usage("too many arguments; put a pattern in quotes, so that the shell leaves it alone: %s", cmd.UseLine())
+			return exit.Usagef("too many arguments; put a pattern in quotes, so that the shell leaves it alone: %s", cmd.UseLine())
 		case len(args) > most:
-			return usage("too many arguments: %s", cmd.UseLine())
+			return exit.Usagef("too many arguments: %s", cmd.UseLine())
 		}
 		return nil
 	}
@@ -132,7 +134,7 @@ func refuseURLs(cmd *cobra.Command, args []string) (err error) {
 	}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "url" && flag.Name != "command" && withSecret.MatchString(flag.Value.String()) {
-			err = usage("the value of --%s is the URL of a server: pass that with --url, or in REDIS_URL", flag.Name)
+			err = exit.Usagef("the value of --%s is the URL of a server: pass that with --url, or in REDIS_URL", flag.Name)
 		}
 	})
 	return err
@@ -187,7 +189,7 @@ func unknownCommand(root *cobra.Command, args []string) error {
 			names = append(names, cmd.Name())
 		}
 	}
-	return usage("unknown command: use one of %s (see redislock --help)", strings.Join(names, ", "))
+	return exit.Usagef("unknown command: use one of %s (see redislock --help)", strings.Join(names, ", "))
 }
 
 // releasedAs is the version of a binary release: see .goreleaser.yaml.
@@ -204,9 +206,9 @@ func version() string {
 
 func (a *app) printVersion() {
 	version, compiler := version(), runtime.Version()
-	if a.json {
-		a.print(a.out, map[string]string{"version": version, "go": compiler})
+	if a.JSON {
+		a.Print(a.Out, map[string]string{"version": version, "go": compiler})
 		return
 	}
-	fmt.Fprintln(a.out, "redislock", version, compiler)
+	fmt.Fprintln(a.Out, "redislock", version, compiler)
 }

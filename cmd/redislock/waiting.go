@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/output"
 )
 
 // A waiting finds out whom a job waits for. It tells a person at a terminal, and ends a wait for an outer redislock,
@@ -63,7 +65,7 @@ func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (cont
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for w.app.errOut.isTerminal() || os.Getenv(runsVariable) != "" {
+		for w.app.ErrOut.IsTerminal() || os.Getenv(runsVariable) != "" {
 			select {
 			case <-ctx.Done():
 				return
@@ -82,7 +84,7 @@ func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (cont
 
 // look asks a few times, because a holder writes its name and its note only after it has got the lock.
 func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
-	told := !w.app.errOut.isTerminal()
+	told := !w.app.ErrOut.IsTerminal()
 	for _, pause := range []time.Duration{100 * time.Millisecond, time.Second, 5 * time.Second} {
 		select {
 		case <-ctx.Done():
@@ -95,13 +97,13 @@ func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
 		}
 		for _, p := range info.Holders {
 			if isOuter(p) && !(w.permits && p.Mode == redislock.Permits && info.Limit > 1) {
-				return &exit{code: codeNotAcquired, err: fmt.Errorf(
-					"%s is held by the redislock (pid %d) that started this one, which would wait for ever: take the lock only once", quoted(info.Key), p.PID)}
+				return &exit.Error{Code: exit.NotAcquired, Err: fmt.Errorf(
+					"%s is held by the redislock (pid %d) that started this one, which would wait for ever: take the lock only once", output.Quoted(info.Key), p.PID)}
 			}
 		}
 		if !told && err == nil && !info.Free {
 			told = true
-			w.app.notice("waiting for %s: %s", quoted(info.Key), heldBy(info))
+			w.app.Notice("waiting for %s: %s", output.Quoted(info.Key), heldBy(info))
 		}
 	}
 	return nil

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package value
 
 import (
 	"testing"
@@ -22,6 +22,6 @@ func TestDurationFormats(t *testing.T) {
 		require.Equal(t, want, time.Duration(d), text)
 	}
 	for _, text := range []string{"", "s", "-1", "-1s", "1h30", "1 2", "1,5", "1:30", "1M", "1y", "1e3", "999999d", "soon"} {
-		require.ErrorIs(t, new(duration).Set(text), errDuration, text)
+		require.ErrorIs(t, new(duration).Set(text), ErrDuration, text)
 	}
 }

@@ -1,15 +1,15 @@
 //go:build unix
 
-package main
+package output
 
 import (
 	"log/slog"
 	"strings"
 )
 
-// forShell replaces the library's advice on clients, which is for Go programs, with what a user of the command can do.
+// ForShell replaces the library's advice on clients, which is for Go programs, with what a user of the command can do.
 // The rest of each message stays, as alerts may match it.
-var forShell = strings.NewReplacer(
+var ForShell = strings.NewReplacer(
 	"set DialTimeout to 1s and DialerRetries to 1 in redis.ClusterOptions",
 	"check the masters, and remove any dial_timeout or dialer_retries from the URL",
 
@@ -23,16 +23,16 @@ var forShell = strings.NewReplacer(
 	"use --cluster",
 )
 
-// attrForShell applies forShell to the message and the errors of a log record.
+// attrForShell applies ForShell to the message and the errors of a log record.
 func attrForShell(_ []string, a slog.Attr) slog.Attr {
 	if _, isError := a.Value.Any().(error); isError || a.Key == slog.MessageKey {
-		return slog.String(a.Key, forShell.Replace(a.Value.String()))
+		return slog.String(a.Key, ForShell.Replace(a.Value.String()))
 	}
 	return a
 }
 
-// flagForPolling returns what to add to a message of the library that recommends WithPolling.
-func flagForPolling(message string) string {
+// FlagForPolling returns what to add to a message of the library that recommends WithPolling.
+func FlagForPolling(message string) string {
 	if strings.Contains(message, "use WithPolling") {
 		return " (here: --poll 100ms)"
 	}

@@ -1,6 +1,8 @@
 //go:build unix
 
-package main
+// Package output prints results, warnings and the library's log, as text or as JSON. It makes text from Redis safe for a
+// terminal, and a stream that nobody reads does not block the holder of a lock.
+package output
 
 import (
 	"bytes"
@@ -20,12 +22,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/ui/survey"
 	"golang.org/x/sys/unix"
 )
 
-// An output is a standard stream that remembers its first error. Any goroutine may write to it.
-type output struct {
+// A Stream is a standard stream that remembers its first error. Any goroutine may write to it.
+type Stream struct {
 	to       io.Writer
 	warnings backlog
 
@@ -33,7 +36,7 @@ type output struct {
 	err error
 }
 
-func (o *output) Write(b []byte) (int, error) {
+func (o *Stream) Write(b []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	n, err := o.to.Write(b)
@@ -43,14 +46,14 @@ func (o *output) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (o *output) failure() error {
+func (o *Stream) Failure() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.err
 }
 
-// size returns the size of the terminal, or nil if the output is none.
-func (o *output) size() *unix.Winsize {
+// Size returns the size of the terminal, or nil if the output is none.
+func (o *Stream) Size() *unix.Winsize {
 	file, ok := o.to.(*os.File)
 	if !ok {
 		return nil
@@ -62,78 +65,80 @@ func (o *output) size() *unix.Winsize {
 	return size
 }
 
-func (o *output) isTerminal() bool { return o.size() != nil }
+func (o *Stream) IsTerminal() bool { return o.Size() != nil }
 
-// A printer writes all that the command says, as text or as JSON.
-type printer struct {
-	out, errOut *output
-	json, quiet bool
+// A Printer writes all that the command says, as text or as JSON.
+type Printer struct {
+	Out, ErrOut *Stream
+	JSON, Quiet bool
 
 	logLevel slog.LevelVar // of the library's log
 }
 
-func newPrinter(out, errOut io.Writer) *printer {
-	return &printer{out: &output{to: out}, errOut: &output{to: errOut}}
+func NewPrinter(out, errOut io.Writer) *Printer {
+	return &Printer{Out: &Stream{to: out}, ErrOut: &Stream{to: errOut}}
 }
 
-// warn reports something that does not end the process. It does not block, so its caller may hold a lock.
-func (p *printer) warn(err error) { p.errOut.warnings.add(func() { p.printError(&exit{err: err}) }) }
+// Warn reports something that does not end the process. It does not block, so its caller may hold a lock.
+func (p *Printer) Warn(err error) {
+	p.ErrOut.warnings.add(func() { p.printError(&exit.Error{Err: err}) })
+}
 
-// notice tells a person something that is no fault.
-func (p *printer) notice(format string, args ...any) {
-	if !p.quiet {
-		p.warn(fmt.Errorf(format, args...))
+// Notice tells a person something that is no fault.
+func (p *Printer) Notice(format string, args ...any) {
+	if !p.Quiet {
+		p.Warn(fmt.Errorf(format, args...))
 	}
 }
 
-// explain is a notice that only a person at a terminal needs.
-func (p *printer) explain(format string, args ...any) {
-	if p.errOut.isTerminal() {
-		p.notice(format, args...)
+// Explain is a notice that only a person at a terminal needs.
+func (p *Printer) Explain(format string, args ...any) {
+	if p.ErrOut.IsTerminal() {
+		p.Notice(format, args...)
 	}
 }
 
-// complain reports why the process ends.
-func (p *printer) complain(e *exit) {
-	p.flush()
+// Complain reports why the process ends.
+func (p *Printer) Complain(e *exit.Error) {
+	p.Flush()
 	p.printError(e)
 }
 
-// flush waits until all warnings are written.
-func (p *printer) flush() { p.errOut.warnings.flush() }
+// Flush waits until all warnings are written.
+func (p *Printer) Flush() { p.ErrOut.warnings.flush() }
 
-func (p *printer) printError(e *exit) {
-	text := message(e.err)
-	if !p.json {
+func (p *Printer) printError(e *exit.Error) {
+	text := Message(e.Err)
+	if !p.JSON {
 		// The library's errors already have this prefix.
-		fmt.Fprintln(p.errOut, "redislock:", printable(strings.TrimPrefix(text, "redislock: ")))
+		fmt.Fprintln(p.ErrOut, "redislock:", Printable(strings.TrimPrefix(text, "redislock: ")))
 		return
 	}
 	report := struct {
 		Error   string         `json:"error"`
 		Code    int            `json:"code,omitempty"` // omitted for a warning
 		Holders []survey.Party `json:"holders,omitempty"`
-	}{Error: text, Code: e.code}
-	if held, ok := errors.AsType[*redislock.HeldError](e.err); ok {
+	}{Error: text, Code: e.Code}
+	if held, ok := errors.AsType[*redislock.HeldError](e.Err); ok {
 		report.Holders = survey.Parties(held.Info.Holders)
 	}
-	p.print(p.errOut, report)
+	p.Print(p.ErrOut, report)
 }
 
 // longestMessage is how many bytes of an error are shown. Its start says what failed, and its end says why.
 const longestMessage = 2000
 
-// message returns the text of an error as one line of limited length.
-func message(err error) string {
-	text := strings.ReplaceAll(forShell.Replace(err.Error()), "\n", "; ")
+// Message returns the text of an error as one line of limited length.
+func Message(err error) string {
+	text := strings.ReplaceAll(ForShell.Replace(err.Error()), "\n", "; ")
 	if len(text) > longestMessage {
 		text = strings.ToValidUTF8(text[:longestMessage/2]+"..."+text[len(text)-longestMessage/2:], "")
 	}
 	return text
 }
 
-// printable escapes what a terminal would act on. A server or another holder may have written part of a message.
-func printable(text string) string {
+// Printable escapes what a terminal would act on. A server or another holder may have written part of a message.
+func Printable(text string) string {
 	var b strings.Builder
 	for _, r := range text {
 		if unicode.IsPrint(r) {
@@ -145,8 +150,8 @@ func printable(text string) string {
 	return b.String()
 }
 
-// print writes v as one line of JSON. An error stays with the output.
-func (p *printer) print(w io.Writer, v any) {
+// Print writes v as one line of JSON. An error stays with the output.
+func (p *Printer) Print(w io.Writer, v any) {
 	encoder := json.NewEncoder(safeJSON{w})
 	encoder.SetEscapeHTML(false)
 	_ = encoder.Encode(v)
@@ -171,21 +176,21 @@ func (s safeJSON) Write(line []byte) (int, error) {
 	return len(line), err
 }
 
-// log returns the option that sends the library's log to standard error.
-func (p *printer) log() redislock.Option {
+// Log returns the option that sends the library's log to standard error.
+func (p *Printer) Log() redislock.Option {
 	options := slog.HandlerOptions{Level: &p.logLevel, ReplaceAttr: attrForShell}
-	if p.quiet {
+	if p.Quiet {
 		p.logLevel.Set(slog.LevelWarn)
 	}
-	var handler slog.Handler = slog.NewTextHandler(p.errOut, &options)
-	if p.json {
-		handler = slog.NewJSONHandler(safeJSON{p.errOut}, &options)
+	var handler slog.Handler = slog.NewTextHandler(p.ErrOut, &options)
+	if p.JSON {
+		handler = slog.NewJSONHandler(safeJSON{p.ErrOut}, &options)
 	}
 	return redislock.WithLogger(slog.New(forOperators{handler}))
 }
 
-// endLog drops all further records of the library's log.
-func (p *printer) endLog() { p.logLevel.Set(math.MaxInt) }
+// EndLog drops all further records of the library's log.
+func (p *Printer) EndLog() { p.logLevel.Set(math.MaxInt) }
 
 // forOperators passes on warnings, errors, and the record that the server's configuration was changed.
 type forOperators struct{ slog.Handler }
@@ -197,7 +202,7 @@ func (h forOperators) Handle(ctx context.Context, r slog.Record) error {
 	case r.Level < slog.LevelWarn:
 		return nil
 	}
-	r.Message += flagForPolling(r.Message)
+	r.Message += FlagForPolling(r.Message)
 	return h.Handler.Handle(ctx, r)
 }
 
@@ -209,16 +214,16 @@ func (h forOperators) WithGroup(name string) slog.Handler {
 	return forOperators{h.Handler.WithGroup(name)}
 }
 
-// shown makes text from Redis safe for a terminal, since anybody may have written it, and shortens it.
-func shown(s string) string {
+// Shown makes text from Redis safe for a terminal, since anybody may have written it, and shortens it.
+func Shown(s string) string {
 	if s == "" {
 		return "-"
 	}
 	return survey.Display(s)
 }
 
-// quoted is shown for a sentence.
-func quoted(s string) string {
+// Quoted is Shown for a sentence.
+func Quoted(s string) string {
 	if display := survey.Display(s); display != s {
 		return display
 	}

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package output
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ import (
 func TestNoMessageAdvisesToChangeAGoClient(t *testing.T) {
 	const advice = `(redis\.\w*Options|needs a redis\.|use New\w+Client)`
 	literal := regexp.MustCompile(`"\w[^"\n]*` + advice + `[^"\n]*"`)
-	files, err := filepath.Glob("../../internal/*/*.go")
+	files, err := filepath.Glob("../../../../internal/*/*.go")
 	require.NoError(t, err)
 	var texts []string
 	for _, file := range files {
@@ -30,7 +30,7 @@ func TestNoMessageAdvisesToChangeAGoClient(t *testing.T) {
 	}
 	require.NotEmpty(t, texts)
 	for _, text := range texts {
-		require.NotRegexp(t, advice, message(errors.New(text)))
+		require.NotRegexp(t, advice, Message(errors.New(text)))
 		require.NotRegexp(t, advice, attrForShell(nil, slog.Any("cause", errors.New(text))).String())
 	}
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package value
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 // A duration is the value of a flag. It has Go's forms, and those of sleep(1), flock(1) and systemd: 30, 1d, 5 min.
 type duration time.Duration
 
-func durationVar(flags *pflag.FlagSet, d *time.Duration, name, short string, value time.Duration, help string) {
+func DurationVar(flags *pflag.FlagSet, d *time.Duration, name, short string, value time.Duration, help string) {
 	*d = value
 	flags.VarP((*duration)(d), name, short, help)
 }
@@ -32,7 +32,7 @@ func (d *duration) String() string {
 
 var (
 	durationPart = regexp.MustCompile(`^(\d+\.?\d*|\.\d+) *(\pL*) *`)
-	errDuration  = errors.New("must be a duration such as 30 (seconds), 500ms, 5m, 1h30m or 1d")
+	ErrDuration  = errors.New("must be a duration such as 30 (seconds), 500ms, 5m, 1h30m or 1d")
 )
 
 func unitOf(name string) time.Duration {
@@ -61,12 +61,12 @@ func unitOf(name string) time.Duration {
 }
 
 func (d *duration) Set(text string) error {
-	text = strings.TrimPrefix(unwrap(text), "+")
+	text = strings.TrimPrefix(Unwrap(text), "+")
 	sum := 0.0
 	for rest := text; ; {
 		part := durationPart.FindStringSubmatch(rest)
 		if part == nil {
-			return errDuration
+			return ErrDuration
 		}
 		unit := unitOf(part[2])
 		if part[1] == text { // only a number that stands alone: 1h30 is not clear
@@ -74,7 +74,7 @@ func (d *duration) Set(text string) error {
 		}
 		n, err := strconv.ParseFloat(part[1], 64)
 		if sum += n * float64(unit); err != nil || unit == 0 || sum >= math.MaxInt64 {
-			return errDuration
+			return ErrDuration
 		}
 		if rest = rest[len(part[0]):]; rest == "" {
 			*d = duration(math.Round(sum))

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package output
 
 import (
 	"bufio"
@@ -11,21 +11,21 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// A table sizes its columns to fit their contents.
-type table struct{ rows [][]string }
+// A Table sizes its columns to fit their contents.
+type Table struct{ rows [][]string }
 
-func newTable(head ...string) *table { return &table{[][]string{head}} }
+func NewTable(head ...string) *Table { return &Table{[][]string{head}} }
 
-func (t *table) row(cells ...string) { t.rows = append(t.rows, cells) }
+func (t *Table) Row(cells ...string) { t.rows = append(t.rows, cells) }
 
-// widestColumn is the width beyond which a cell shifts the rest of its own row, rather than that of all rows.
-const widestColumn = 60
+// WidestColumn is the width beyond which a cell shifts the rest of its own row, rather than that of all rows.
+const WidestColumn = 60
 
-func (t *table) print(w io.Writer) {
+func (t *Table) Print(w io.Writer) {
 	widths := make([]int, len(t.rows[0]))
 	for _, row := range t.rows {
 		for i, cell := range row {
-			if n := runewidth.StringWidth(cell); n <= widestColumn {
+			if n := runewidth.StringWidth(cell); n <= WidestColumn {
 				widths[i] = max(widths[i], n)
 			}
 		}

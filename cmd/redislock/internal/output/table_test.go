@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package output
 
 import (
 	"bytes"
@@ -17,19 +17,19 @@ func (w *countingWriter) Write(b []byte) (int, error) {
 }
 
 func TestLongTableOutputIsBuffered(t *testing.T) {
-	table := newTable("KEY", "HOLDER")
+	table := NewTable("KEY", "HOLDER")
 	for range 1000 {
-		table.row("key", "holder")
+		table.Row("key", "holder")
 	}
 	var writes countingWriter
-	table.print(&writes)
+	table.Print(&writes)
 	require.Less(t, int(writes), 10)
 }
 
 func TestColumnsLineUpWhenTheLastIsEmpty(t *testing.T) {
-	table := newTable("ID", "NOTE")
-	table.row("3f0c9a51b2d7", "")
+	table := NewTable("ID", "NOTE")
+	table.Row("3f0c9a51b2d7", "")
 	var out bytes.Buffer
-	table.print(&out)
+	table.Print(&out)
 	require.Equal(t, "ID            NOTE\n3f0c9a51b2d7\n", out.String())
 }
