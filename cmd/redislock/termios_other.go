@@ -1,7 +1,0 @@
-//go:build unix && !(darwin || dragonfly || freebsd || netbsd || openbsd)
-
-package main
-
-import "golang.org/x/sys/unix"
-
-const getTermios, setTermios = unix.TCGETS, unix.TCSETS
