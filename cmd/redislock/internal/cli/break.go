@@ -100,7 +100,7 @@ func (a *app) breakLock(ctx context.Context, m *redislock.LockManager, b breakin
 	}
 	if grace, isJob := survey.BreakGrace(holder); b.given {
 		opts = append(opts, redislock.WithBreakGrace(b.grace))
-	} else if isJob && !a.server.quorum { // which has no grace periods
+	} else if isJob && !a.server.Quorum { // which has no grace periods
 		opts = append(opts, redislock.WithBreakGrace(grace))
 	}
 	if err := m.Break(ctx, key, holder.ID, opts...); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/spf13/cobra"
@@ -34,14 +35,14 @@ func Main(release string) {
 // app holds the state that all commands share.
 type app struct {
 	*output.Printer
-	server  *server
+	server  *connect.Servers
 	prefix  string
 	signals *switchboard // nil until signals are caught
 	refused *exit.Error  // why help was not shown
 }
 
 func newApp(env func(string) (string, bool), out, errOut io.Writer) *app {
-	return &app{Printer: output.NewPrinter(out, errOut), server: newServer(env)}
+	return &app{Printer: output.NewPrinter(out, errOut), server: connect.New(env)}
 }
 
 const overview = `Redislock runs commands while holding a lock in Redis, like flock across machines, and shows
@@ -72,7 +73,7 @@ func (a *app) rootCommand() *cobra.Command {
 	root.SetOut(a.Out)
 	root.SetErr(a.ErrOut)
 	root.CompletionOptions.HiddenDefaultCmd = true
-	a.server.flags(root)
+	a.server.Flags(root)
 	root.PersistentFlags().StringVar(&a.prefix, "prefix", "", "put this before every key and pattern, as WithPrefix does in a service")
 	root.PersistentFlags().BoolVar(&a.JSON, "json", false, "print JSON, one object per line, also for errors and the log")
 	root.PersistentFlags().BoolVarP(&a.Quiet, "quiet", "q", false, "print no notices or hints, and nothing if the key is taken or a signal ends the wait for it")
@@ -156,7 +157,7 @@ func failure(err error) error {
 // withRemedy adds what to do about a missing permission.
 func withRemedy(err error) error {
 	switch e, ok := errors.AsType[*redislock.Error](err); {
-	case !ok || !isDenied(err):
+	case !ok || !connect.IsDenied(err):
 	case e.Op == "locks":
 		return fmt.Errorf("%w; to list locks, the user needs +scan +getrange", err)
 	case strings.Contains(e.Err.Error(), "to access"): // a key, not a command
@@ -167,25 +168,25 @@ func withRemedy(err error) error {
 
 // connect returns a manager and a function that closes it and its clients. It sends nothing to Redis.
 func (a *app) connect(opts ...redislock.Option) (m *redislock.LockManager, closeAll func(), err error) {
-	clients, err := a.server.clients()
+	clients, err := a.server.Clients()
 	if err != nil {
 		return nil, nil, err
 	}
 	m, err = a.manager(clients, opts...)
 	if err != nil {
-		discard(clients...)
+		connect.Discard(clients...)
 		return nil, nil, failure(err)
 	}
 	return m, func() {
 		_ = m.Close() // anything it could not release expires with its lease
 		// Requests that still hang are about to fail, and the library would blame the closed client.
 		a.EndLog()
-		discard(clients...)
+		connect.Discard(clients...)
 	}, nil
 }
 
 func (a *app) manager(clients []redis.UniversalClient, opts ...redislock.Option) (*redislock.LockManager, error) {
-	return a.server.manager(clients, append([]redislock.Option{a.Log(), redislock.WithPrefix(a.prefix)}, opts...)...)
+	return a.server.Manager(clients, append([]redislock.Option{a.Log(), redislock.WithPrefix(a.prefix)}, opts...)...)
 }
 
 // catchSignals returns a context that ends with SIGINT and the like. The caller closes a.signals.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
@@ -39,7 +40,7 @@ const (
 
 // An examination checks the servers, several at a time in a cluster.
 type examination struct {
-	server  *server
+	server  *connect.Servers
 	key     string // a key that doctor may lock, without the prefix
 	prefix  string
 	quorum  bool
@@ -69,7 +70,7 @@ const doctorKey = "redislock-doctor"
 // examineWithin bounds the total time of all requests to one server.
 const examineWithin = 40 * time.Second
 
-func newExamination(s *server) *examination {
+func newExamination(s *connect.Servers) *examination {
 	return &examination{server: s, marker: scratchKey(""), runIDs: make(map[string]string)}
 }
 
@@ -78,30 +79,30 @@ type managerFunc = func(...redislock.Option) (*redislock.LockManager, error)
 
 // examine runs all checks and prints the findings. It returns how to exit, or the cause of ctx.
 func (x *examination) examine(ctx context.Context, p *output.Printer, prefix string, clients []redis.UniversalClient, newManager managerFunc) error {
-	x.quorum, x.prefix = x.server.quorum, prefix
+	x.quorum, x.prefix = x.server.Quorum, prefix
 	_, x.cluster = clients[0].(*redis.ClusterClient)
-	x.slots = x.cluster && x.server.failover == nil
+	x.slots = x.cluster && x.server.Failover == nil
 	reached := 0
 	for i, client := range clients {
-		name, nodes := fmt.Sprintf("server %d", i+1), x.server.nodes
+		name, nodes := fmt.Sprintf("server %d", i+1), x.server.Nodes
 		if x.quorum {
 			nodes = nodes[i : i+1]
 		}
 		if len(nodes) == 1 {
 			name = nodes[0].Addr
 		}
-		mistakes, hopeless := x.server.mistakes(ctx, nodes, 1, probeWithin)
+		mistakes, hopeless := x.server.Mistakes(ctx, nodes, 1, connect.ProbeWithin)
 		for _, m := range mistakes {
-			x.add(m.addr, "connection", bad, "it %s", m.text)
+			x.add(m.Addr, "connection", bad, "it %s", m.Text)
 		}
 		var err error
 		if !hopeless {
-			if x.followsChecklist() && x.server.failover != nil {
+			if x.followsChecklist() && x.server.Failover != nil {
 				x.sentinels, x.watched = x.readSentinels(ctx)
 			}
 			first := len(x.findings)
 			err = eachMaster(ctx, client, func(ctx context.Context, node *redis.Client, scratch string) error {
-				return trial{x, x.server.addressOf(ctx, node), client, node, scratch}.run(ctx)
+				return trial{x, x.server.AddressOf(ctx, node), client, node, scratch}.run(ctx)
 			})
 			slices.SortStableFunc(x.findings[first:], func(f, g finding) int { return strings.Compare(f.Server, g.Server) })
 		}
@@ -193,7 +194,7 @@ func scratchKey(tag string) string {
 
 // run fails only if the server cannot be reached.
 func (t trial) run(ctx context.Context) error {
-	if err := t.node.Ping(ctx).Err(); err != nil && (!isAnswer(err) || refusesLogin(err) || strings.Contains(err.Error(), "DB index")) {
+	if err := t.node.Ping(ctx).Err(); err != nil && (!connect.IsAnswer(err) || connect.RefusesLogin(err) || strings.Contains(err.Error(), "DB index")) {
 		return err
 	}
 	t.roundTrip(ctx, t.name, t.node)
@@ -229,7 +230,7 @@ func (t trial) takesWrites(ctx context.Context) bool {
 	err := t.client.Set(ctx, t.scratch, 0, time.Minute).Err()
 	t.client.Del(ctx, t.scratch)
 	switch {
-	case !isAnswer(err) || isDenied(err):
+	case !connect.IsAnswer(err) || connect.IsDenied(err):
 		return true
 	case t.quorum:
 		t.add(t.name, "writes", bad, "it refuses every vote (%v), so the quorum survives one failure less", err)
@@ -263,7 +264,7 @@ func (x *examination) roundTrip(ctx context.Context, name string, node *redis.Cl
 		took := time.Since(began)
 		if err != nil {
 			l := bad
-			if isAnswer(err) {
+			if connect.IsAnswer(err) {
 				l = warning // locks call it only inside scripts
 			}
 			x.add(name, "round trip", l, "unknown, because TIME fails: %v", err)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 )
 
 // This file compares masters, replicas and sentinels with the checklist for production.
@@ -25,7 +27,7 @@ const (
 )
 
 // followsChecklist reports whether the user has named one of the checklist's options.
-func (x *examination) followsChecklist() bool { return x.maxTTL > 0 || x.server.replicas.on() }
+func (x *examination) followsChecklist() bool { return x.maxTTL > 0 || x.server.Replicas.On() }
 
 // compareWithChecklist judges what readSentinels and readShard have read.
 func (x *examination) compareWithChecklist() {
@@ -34,7 +36,7 @@ func (x *examination) compareWithChecklist() {
 	for _, m := range x.sentinels {
 		x.verdict(m, "sentinel", m.compareTimeout(x.maxTTL), m.compareReach(), m.compareQuorum(), m.compareMaster(x.sentinels))
 	}
-	failsOver := x.slots || x.server.failover != nil
+	failsOver := x.slots || x.server.Failover != nil
 	for _, s := range x.masters {
 		switch {
 		case failsOver:
@@ -46,7 +48,7 @@ func (x *examination) compareWithChecklist() {
 			x.add(s.master.addr, "failover", warning, "not checked: only with --sentinel or --cluster is it known how soon a silent master is replaced. "+
 				"That must take %v or more", shortestTimeout)
 			x.compareMembers(s, timeout)
-		case s.online != 0 || x.server.replicas.on(): // it may have replicas, or needs some
+		case s.online != 0 || x.server.Replicas.On(): // it may have replicas, or needs some
 			x.countReplicas(s)
 		}
 	}
@@ -54,11 +56,11 @@ func (x *examination) compareWithChecklist() {
 
 // checkFailover warns if a master may have replaced one that is still running, or cannot be replaced itself.
 func (x *examination) checkFailover(s shard) {
-	if s.isStalled(x.server.replicas.n) {
+	if s.isStalled(x.server.Replicas.N) {
 		x.add(s.master.addr, "failover", warning, "if it has replaced another master, give it no fresh replica while "+
 			"that one is away with a replica of its own: both could then grant the same lock. If it will not return, stop it for good first")
 	}
-	if x.server.failover != nil && len(s.replicas) > 0 && !slices.ContainsFunc(s.replicas, x.mayPromote) {
+	if x.server.Failover != nil && len(s.replicas) > 0 && !slices.ContainsFunc(s.replicas, x.mayPromote) {
 		x.add(s.master.addr, "failover", warning, "replica-priority is 0 on every replica, so none can replace this master: set it to 100")
 	}
 }
@@ -148,7 +150,7 @@ const (
 // countReplicas checks that a master has enough replicas, and that acquisitions can wait for them.
 func (x *examination) countReplicas(s shard) {
 	const check = "replicas"
-	name, chosen := s.master.addr, x.server.replicas.n
+	name, chosen := s.master.addr, x.server.Replicas.N
 	switch right := s.toRequire(chosen); {
 	case s.online < 0:
 		x.add(name, check, warning, "not checked: INFO does not list the replicas, so their number is unknown")
@@ -173,7 +175,7 @@ func (x *examination) countReplicas(s shard) {
 	if chosen > 0 {
 		refused = bad
 	}
-	if isAnswer(s.waitErr) {
+	if connect.IsAnswer(s.waitErr) {
 		x.add(name, check, refused, "WAIT fails (%v), and so does every acquisition with WithReplicas or --replicas: the user needs +wait", s.waitErr)
 	} else if s.waitErr != nil {
 		x.add(name, check, warning, "not checked: WAIT gets no reply: %v", s.waitErr)

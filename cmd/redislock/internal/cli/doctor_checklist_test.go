@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redislock/redislock/cmd/redislock/internal/clitest"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/internal/testsupport/redisserver"
 	"github.com/redislock/redislock/internal/testsupport/redistest"
@@ -71,7 +72,7 @@ func awaitInfo(t *testing.T, sentinel *redis.Client) {
 	clitest.Eventually(t, func() bool {
 		all, err := sentinel.Do(t.Context(), "sentinel", "replicas", redisserver.MasterName).Slice()
 		all = append(all, sentinel.Do(t.Context(), "sentinel", "master", redisserver.MasterName).Val())
-		return err == nil && !slices.ContainsFunc(all, func(reply any) bool { return field(reply, "runid") == "" })
+		return err == nil && !slices.ContainsFunc(all, func(reply any) bool { return connect.Field(reply, "runid") == "" })
 	}, "the sentinel has heard from all servers")
 }
 
@@ -203,10 +204,10 @@ func TestDoctorFindsSentinelsOfTwoMastersAndWithoutAQuorum(t *testing.T) {
 	tell(t, p.timer, "sentinel set "+redisserver.MasterName+" quorum 3")
 
 	// Each client of a whole run would pick a master by chance, so only the sentinels are read.
-	x := &examination{server: &server{
-		sentinel: redisserver.MasterName,
-		nodes:    []*redis.Options{{}},
-		failover: &redis.FailoverOptions{SentinelAddrs: []string{p.timer.Options().Addr, other.timer.Options().Addr}},
+	x := &examination{server: &connect.Servers{
+		Sentinel: redisserver.MasterName,
+		Nodes:    []*redis.Options{{}},
+		Failover: &redis.FailoverOptions{SentinelAddrs: []string{p.timer.Options().Addr, other.timer.Options().Addr}},
 	}}
 	x.sentinels, _ = x.readSentinels(t.Context())
 	all := judged(x, warning)
@@ -223,7 +224,7 @@ func TestDoctorFindsASentinelWithInfoOnTheMasterAlone(t *testing.T) {
 	tell(t, p.timer, "sentinel reset "+redisserver.MasterName) // it forgets the earlier replies
 	clitest.Eventually(t, func() bool {
 		replicas, _ := p.timer.Do(t.Context(), "sentinel", "replicas", redisserver.MasterName).Slice()
-		return len(replicas) == 1 && field(replicas[0], "flags") == "slave"
+		return len(replicas) == 1 && connect.Field(replicas[0], "flags") == "slave"
 	}, "the sentinel has found the replica again")
 
 	p.flags += " -u redis://" + p.timer.Options().Addr
@@ -238,7 +239,7 @@ func TestDoctorKnowsThatAnUnannouncedReplicaCanBePromoted(t *testing.T) {
 
 	var m member
 	clitest.Eventually(t, func() bool {
-		m = visit(t.Context(), redis.Options{}, s.Addrs(), newExamination(&server{sentinel: s.Name}).readSentinel)[0]
+		m = visit(t.Context(), redis.Options{}, s.Addrs(), newExamination(&connect.Servers{Sentinel: s.Name}).readSentinel)[0]
 		return m.view.master.runID != "" && len(m.view.replicas) == 1 && m.view.replicas[0].barred
 	}, "the sentinel has learnt both settings")
 	require.Zero(t, m.compareReach())

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/cobra"
 )
@@ -25,14 +26,14 @@ the checklist for production. Read its warnings, as they leave the exit code at 
 ` + checklist,
 		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if _, err := os.Stat(x.key); err == nil && cmd.Flags().Changed("key") && a.server.takeKeyFile(x.key) {
+			if _, err := os.Stat(x.key); err == nil && cmd.Flags().Changed("key") && a.server.TakeKeyFile(x.key) {
 				x.key = doctorKey // as for the other commands
 			}
-			clients, err := a.server.clients()
+			clients, err := a.server.Clients()
 			if err != nil {
 				return err
 			}
-			defer discard(clients...)
+			defer connect.Discard(clients...)
 			ctx := a.catchSignals(cmd.Context())
 			defer a.signals.close()
 			return failure(x.examine(ctx, a.Printer, a.prefix, clients, func(opts ...redislock.Option) (*redislock.LockManager, error) {
@@ -43,6 +44,6 @@ the checklist for production. Read its warnings, as they leave the exit code at 
 	cmd.Flags().StringVar(&x.key, "key", doctorKey, "the key to test with, after --prefix; or, with --cert, the file of the private key")
 	x.poll.Flag(cmd.Flags(), "check only what callers need that poll this often, with --poll or WithPolling")
 	value.DurationVar(cmd.Flags(), &x.maxTTL, "restart-guard", "", 0, "also check the checklist for production, with a restart guard for this longest TTL, and whether the guard holds locks back")
-	a.server.replicas.flag(cmd.Flags(), "also check the checklist for production, for callers that wait for this many replicas")
+	a.server.Replicas.Flag(cmd.Flags(), "also check the checklist for production, for callers that wait for this many replicas")
 	return cmd
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/stretchr/testify/require"
 )
 
@@ -33,13 +34,13 @@ func onChecklist(t *testing.T, cluster bool) *examination {
 		return m
 	}
 
-	x := &examination{server: new(server), slots: cluster}
+	x := &examination{server: new(connect.Servers), slots: cluster}
 	x.maxTTL, err = time.ParseDuration(advised("--restart-guard"))
 	require.NoError(t, err)
-	x.server.replicas.n = with("", "--replicas").settings["--replicas"]
+	x.server.Replicas.N = with("", "--replicas").settings["--replicas"]
 	ofTopology := []string{nodeTimeout, migration}
 	if !cluster {
-		ofTopology, x.server.failover = []string{syncDelay}, new(redis.FailoverOptions)
+		ofTopology, x.server.Failover = []string{syncDelay}, new(redis.FailoverOptions)
 		for _, addr := range []string{"s0", "s1", "s2"} {
 			m := with(addr, downAfter)
 			replicas := []instance{{addr: "r0", runID: "id0"}, {addr: "r1", runID: "id1"}}
@@ -142,8 +143,8 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 		want   string
 	}{
 		"eviction":                 {func(s setup) { s.r0["maxmemory_policy"] = "volatile-lru" }, "r0: maxmemory-policy is volatile-lru"},
-		"waiting for all replicas": {func(s setup) { s.server.replicas.n = 2 }, "m: .* after a failover: use 1"},
-		"waiting for no replica":   {func(s setup) { s.server.replicas.n = 0 }, ""},
+		"waiting for all replicas": {func(s setup) { s.server.Replicas.N = 2 }, "m: .* after a failover: use 1"},
+		"waiting for no replica":   {func(s setup) { s.server.Replicas.N = 0 }, ""},
 
 		"a short TTL":                   {func(s setup) { s.maxTTL = 10 * time.Second }, ""},
 		"a long timeout and a long TTL": {func(s setup) { s.sentinels[0].settings[downAfter], s.maxTTL = 30000, 62*time.Second }, ""},
@@ -236,7 +237,7 @@ func TestDoctorWarnsAgainstAFreshReplicaForAStalledMaster(t *testing.T) {
 			for _, cluster := range []bool{false, true} {
 				x := onChecklist(t, cluster)
 				s := &x.masters[0]
-				s.online, x.server.replicas.n, s.master.settings[minReplicas] = row.online, row.toWait, row.toWrite
+				s.online, x.server.Replicas.N, s.master.settings[minReplicas] = row.online, row.toWait, row.toWrite
 				all := judged(x, warning)
 				require.Equal(t, row.warns, strings.Contains(all, "no fresh replica"), all)
 			}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 )
 
 // This file finds the replicas and the sentinels, and reads their settings. doctor_checklist.go judges them.
@@ -67,20 +68,20 @@ type instance struct {
 
 func instanceOf(reply any) instance {
 	milliseconds := func(name string) time.Duration {
-		n, _ := strconv.ParseInt(field(reply, name), 10, 64)
+		n, _ := strconv.ParseInt(connect.Field(reply, name), 10, 64)
 		return time.Duration(n) * time.Millisecond
 	}
-	flags := field(reply, "flags")
+	flags := connect.Field(reply, "flags")
 	i := instance{
-		runID:        field(reply, "runid"),
+		runID:        connect.Field(reply, "runid"),
 		down:         strings.Contains(flags, "s_down"),
 		disconnected: strings.Contains(flags, "disconnected"),
 		infoAge:      milliseconds("info-refresh"),
-		barred:       field(reply, "slave-priority") == "0",
+		barred:       connect.Field(reply, "slave-priority") == "0",
 		unlinked:     milliseconds("master-link-down-time"),
 	}
-	if port := field(reply, "port"); port != "0" {
-		i.addr = net.JoinHostPort(field(reply, "ip"), port)
+	if port := connect.Field(reply, "port"); port != "0" {
+		i.addr = net.JoinHostPort(connect.Field(reply, "ip"), port)
 	}
 	return i
 }
@@ -116,11 +117,11 @@ func visit(ctx context.Context, like redis.Options, addrs []string, read func(co
 			m.addr, m.settings = addr, make(map[string]int)
 			options.Network, options.Addr = "tcp", addr
 			const remedy = "give all servers the same users"
-			client, _, err := greet(ctx, &options, remedy)
-			defer discard(client)
-			if wrong, ok := errors.AsType[*mistake](err); ok && wrong.loginRefused && options.Password != "" {
+			client, _, err := connect.Greet(ctx, &options, remedy)
+			defer connect.Discard(client)
+			if wrong, ok := errors.AsType[*connect.Mistake](err); ok && wrong.LoginRefused && options.Password != "" {
 				// If the URL were to blame, the probe would say so.
-				wrong.text = "refuses the user or the password: " + remedy
+				wrong.Text = "refuses the user or the password: " + remedy
 			}
 			if m.err = err; err == nil {
 				m.err = read(ctx, client, m)
@@ -149,15 +150,15 @@ func (m *member) note(name, value string) error {
 
 // readSentinels reads the sentinels of the URLs and those that they know. It also returns the replicas that they know.
 func (x *examination) readSentinels(ctx context.Context) (sentinels []member, replicas []string) {
-	given := x.server.failover.SentinelAddrs
-	sentinels = visit(ctx, *x.server.nodes[0], given, x.readSentinel)
+	given := x.server.Failover.SentinelAddrs
+	sentinels = visit(ctx, *x.server.Nodes[0], given, x.readSentinel)
 	var peers []string
 	for _, m := range sentinels {
 		peers = append(peers, addressesOf(m.view.peers)...)
 	}
 	others := slices.Compact(slices.Sorted(slices.Values(peers)))
 	others = slices.DeleteFunc(others, func(addr string) bool { return slices.Contains(given, addr) })
-	sentinels = append(sentinels, visit(ctx, *x.server.nodes[0], others, x.readSentinel)...)
+	sentinels = append(sentinels, visit(ctx, *x.server.Nodes[0], others, x.readSentinel)...)
 	for _, m := range sentinels {
 		if known := addressesOf(m.view.replicas); len(known) > len(replicas) {
 			replicas = known
@@ -167,25 +168,25 @@ func (x *examination) readSentinels(ctx context.Context) (sentinels []member, re
 }
 
 func (x *examination) readSentinel(ctx context.Context, sentinel *redis.Client, m *member) error {
-	master, err := sentinel.Do(ctx, "sentinel", "master", x.server.sentinel).Result()
+	master, err := sentinel.Do(ctx, "sentinel", "master", x.server.Sentinel).Result()
 	if err != nil {
 		return fmt.Errorf("SENTINEL MASTER fails, so %s is unknown: %w", downAfter, err)
 	}
 	peers, peersErr := x.knownTo(ctx, sentinel, "sentinels")
 	replicas, replicasErr := x.knownTo(ctx, sentinel, "replicas")
 	m.view = view{master: instanceOf(master), replicas: replicas, peers: peers}
-	if known, err := strconv.Atoi(field(master, "num-slaves")); err == nil {
+	if known, err := strconv.Atoi(connect.Field(master, "num-slaves")); err == nil {
 		m.view.unlisted = known - len(replicas)
 	}
 	if peersErr == nil {
-		m.view.quorum, _ = strconv.Atoi(field(master, "quorum"))
+		m.view.quorum, _ = strconv.Atoi(connect.Field(master, "quorum"))
 	}
-	return cmp.Or(m.note(downAfter, field(master, downAfter)), peersErr, replicasErr)
+	return cmp.Or(m.note(downAfter, connect.Field(master, downAfter)), peersErr, replicasErr)
 }
 
 // knownTo returns the "replicas" or the other "sentinels" that a sentinel knows.
 func (x *examination) knownTo(ctx context.Context, sentinel *redis.Client, kind string) (known []instance, err error) {
-	all, err := sentinel.Do(ctx, "sentinel", kind, x.server.sentinel).Slice()
+	all, err := sentinel.Do(ctx, "sentinel", kind, x.server.Sentinel).Slice()
 	if err != nil {
 		return nil, fmt.Errorf("its %s are unknown: %w", kind, err)
 	}
@@ -212,8 +213,8 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 	if connected, s.online = replicasInInfo(info); len(connected) > len(known) {
 		known = connected
 	}
-	like := *t.server.nodes[0]
-	if o := t.server.failover; o != nil {
+	like := *t.server.Nodes[0]
+	if o := t.server.Failover; o != nil {
 		like.Username, like.Password = o.Username, o.Password
 	}
 	var trusted []string
@@ -234,9 +235,9 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 // getsPassword reports whether doctor may log in to a replica at this address. Behind a tunnel or NAT, an address from
 // INFO can lead to a stranger. inCluster has the addresses that a cluster gives for its nodes.
 func (x *examination) getsPassword(addr string, inCluster []string) bool {
-	return x.server.failover != nil || // Sentinel sends its clients to the addresses from INFO too
-		x.server.nodes[0].Password == "" || // there is nothing to give away
-		x.server.nodes[0].TLSConfig != nil || // a stranger lacks the certificate
+	return x.server.Failover != nil || // Sentinel sends its clients to the addresses from INFO too
+		x.server.Nodes[0].Password == "" || // there is nothing to give away
+		x.server.Nodes[0].TLSConfig != nil || // a stranger lacks the certificate
 		slices.Contains(inCluster, addr)
 }
 
@@ -258,7 +259,7 @@ func (t trial) readSettings(ctx context.Context, node *redis.Client, m *member) 
 	names := []string{minReplicas, maxLag}
 	if t.slots {
 		names = append(names, nodeTimeout, migration) // last, as Redis before 6.2.2 lacks it
-	} else if t.server.failover != nil {
+	} else if t.server.Failover != nil {
 		names = append(names, syncDelay)
 	}
 	for i, name := range names { // Redis 6 takes one name at a time

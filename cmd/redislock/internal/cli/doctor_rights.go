@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 )
 
 // A right is a permission that the Redis user needs, with a command that tests for it. An entry without a name only
@@ -75,10 +76,10 @@ var mayWait = right{"+wait", []any{"WAIT", 0, 1}}
 func lacking(ctx context.Context, node *redis.Client, rights ...right) (missing []string, err error) {
 	for _, r := range rights {
 		err := node.Do(ctx, r.args...).Err()
-		if err != nil && (!isAnswer(err) || refusesLogin(err)) {
+		if err != nil && (!connect.IsAnswer(err) || connect.RefusesLogin(err)) {
 			return nil, err
 		}
-		if !isDenied(err) || r.name == "" {
+		if !connect.IsDenied(err) || r.name == "" {
 			continue
 		}
 		name := r.name
@@ -132,11 +133,11 @@ func (t trial) lackingOnReplica(ctx context.Context, replica *redis.Client) ([]s
 		name, subscribe = "+ssubscribe", replica.SSubscribe
 	}
 	sub := subscribe(ctx, t.scratch)
-	defer discard(sub)
+	defer connect.Discard(sub)
 	switch _, err := sub.ReceiveTimeout(ctx, messageWithin); {
-	case !isAnswer(err):
+	case !connect.IsAnswer(err):
 		return missing, err
-	case isDenied(err) && strings.Contains(err.Error(), "permissions to run"): // PUBLISH has tested the channels
+	case connect.IsDenied(err) && strings.Contains(err.Error(), "permissions to run"): // PUBLISH has tested the channels
 		missing = append(missing, name)
 	}
 	return missing, nil
@@ -214,7 +215,7 @@ func (t trial) isUnknown(ctx context.Context, r right) bool {
 		return isUnknownCommand(t.node.Do(ctx, r.args...).Err())
 	case r.isOnKey(t.scratch):
 		err := t.eval(ctx, "return redis.call(ARGV[1])", command).Err()
-		return isAnswer(err) && strings.Contains(err.Error(), "command called from") // "Unknown Redis command called from script"
+		return connect.IsAnswer(err) && strings.Contains(err.Error(), "command called from") // "Unknown Redis command called from script"
 	}
 	return false
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 )
 
 // This file has doctor's experiments with scripts. A compatible server or a proxy may accept a command and refuse it
@@ -30,7 +31,7 @@ const trivial, trivialDigest = "return 1", "e0e1f9fabfc9d4800c877a703b823ac0578f
 func (t trial) scripts(ctx context.Context) {
 	if err := t.eval(ctx, trivial).Err(); err != nil {
 		remedy := "enable Lua scripts on the server"
-		if !isAnswer(err) || isDenied(err) {
+		if !connect.IsAnswer(err) || connect.IsDenied(err) {
 			remedy = "see the connection and the user's rights"
 		}
 		t.add(t.name, "scripts", bad, "EVAL fails (%v), and every lock needs it: %s", err, remedy)
@@ -61,7 +62,7 @@ func (t trial) eval(ctx context.Context, script string, args ...any) *redis.Cmd 
 func (t trial) evalSha(ctx context.Context) {
 	switch err := t.client.EvalSha(ctx, trivialDigest, []string{t.scratch}).Err(); {
 	case err == nil, redis.HasErrorPrefix(err, "NOSCRIPT"): // after which the library sends the text
-	case isDenied(err), isUnknownCommand(err): // rights reports these
+	case connect.IsDenied(err), isUnknownCommand(err): // rights reports these
 	default:
 		t.add(t.name, "scripts", bad, "EVALSHA fails (%v), and locks need it: allow it, or connect without the proxy", err)
 	}
@@ -73,7 +74,7 @@ func (t trial) clock(ctx context.Context) {
 	switch err := t.eval(ctx, "redis.call('TIME') return redis.call('SET', KEYS[1], '0', 'PX', '60000')").Err(); {
 	case err == nil:
 		t.add(t.name, check, good, "they may read the server's clock")
-	case !isAnswer(err):
+	case !connect.IsAnswer(err):
 		t.add(t.name, check, bad, "cannot be checked: %v", err)
 	case t.poll.On() && !t.quorum:
 		t.add(t.name, check, warning, "they may not call TIME, and polling does without it, but Resume and WithSteal fail, "+
@@ -187,7 +188,7 @@ func (t trial) shards(ctx context.Context) {
 
 // notices checks that a script may publish to a holder. Callers that wait without a queue get their locks either way.
 func (t trial) notices(ctx context.Context) {
-	if err := t.eval(ctx, "return redis.call('PUBLISH', 'redislock:grant:doctor', 'x')").Err(); isAnswer(err) {
+	if err := t.eval(ctx, "return redis.call('PUBLISH', 'redislock:grant:doctor', 'x')").Err(); connect.IsAnswer(err) {
 		t.add(t.name, "messages", warning, "scripts may not call PUBLISH (%v). Locks work, "+
 			"but a holder may learn only at its next renewal that its lock was taken away", err)
 	}
@@ -223,7 +224,7 @@ func (t trial) messages(ctx context.Context) {
 		return lowest, err
 	}
 	sub := subscribe(t.node, ctx, channel)
-	defer discard(sub)
+	defer connect.Discard(sub)
 	defer context.AfterFunc(ctx, func() { sub.Close() })()
 
 	if _, err := sub.ReceiveTimeout(ctx, messageWithin); err != nil {

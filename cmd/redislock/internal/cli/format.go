@@ -23,7 +23,7 @@ func (a *app) show(info redislock.Info) { a.showWith(info, a.jsonOf(info)) }
 // jsonOf returns the JSON form of the state of a key.
 func (a *app) jsonOf(info redislock.Info) survey.State {
 	s := survey.StateOf(info)
-	s.WaitingUnknown = a.server.quorum
+	s.WaitingUnknown = a.server.Quorum
 	return s
 }
 

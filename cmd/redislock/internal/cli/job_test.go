@@ -14,6 +14,7 @@ import (
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/cmd/redislock/internal/clitest"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/stretchr/testify/require"
 )
@@ -93,7 +94,7 @@ func TestALockThatWasLostAtOnceIsNoConflict(t *testing.T) {
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
 
 	withE0 := &claim{conflict: 0}
-	require.Equal(t, &exit.Error{Code: exit.Lost, Err: err}, failure(withE0.notAcquired(t.Context(), m, "key", replication{}, err)))
+	require.Equal(t, &exit.Error{Code: exit.Lost, Err: err}, failure(withE0.notAcquired(t.Context(), m, "key", connect.Replication{}, err)))
 }
 
 // The error imitates that of a try whose grant came too late, and has not been released yet.
@@ -107,7 +108,7 @@ func TestATrysOwnGrantIsNoConflict(t *testing.T) {
 	late := fmt.Errorf("%w: the lease had run out when the grant arrived", redislock.ErrNotAcquired)
 
 	withE0 := &claim{try: true, conflict: 0}
-	e, _ := errors.AsType[*exit.Error](failure(withE0.notAcquired(t.Context(), m, "key", replication{}, late)))
+	e, _ := errors.AsType[*exit.Error](failure(withE0.notAcquired(t.Context(), m, "key", connect.Replication{}, late)))
 	require.Contains(t, []int{exit.NotAcquired, exit.Unreachable}, e.Code, "the latter if Redis takes a second to answer")
 	require.False(t, e.Usual, "--quiet does not hide it")
 }

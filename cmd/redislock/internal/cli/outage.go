@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 )
@@ -134,7 +135,7 @@ func (c *claim) watched(ctx context.Context, o *outage, ask request) (lock *redi
 // awaitAnswer reports whether Redis answers before ctx ends, and before the outage has lasted for maxAway. Any reply
 // counts, such as that of a server which is loading its data.
 func (o *outage) awaitAnswer(ctx context.Context, look func(context.Context) error) bool {
-	isSilence := func(err error) bool { return err != nil && (ctx.Err() != nil || isAway(err)) && !isAnswer(err) }
+	isSilence := func(err error) bool { return err != nil && (ctx.Err() != nil || isAway(err)) && !connect.IsAnswer(err) }
 	if o.cause == nil {
 		if scheduled.Sleep(ctx, lookAfter); ctx.Err() != nil {
 			return false

@@ -219,7 +219,7 @@ func TestASlowRedisIsNoOutage(t *testing.T) {
 				defer time.Sleep(2 * time.Hour) // for abandoned dials
 				dial := clitest.DialAfter(map[string]time.Duration{"127.0.0.1:1": row.seed, "127.0.0.1:2": time.Hour})
 				a := newApp(clitest.Lookup(nil), io.Discard, io.Discard)
-				a.server.nodes = []*redis.Options{{Addr: "127.0.0.1:1", Dialer: dial, Protocol: 2}}
+				a.server.Nodes = []*redis.Options{{Addr: "127.0.0.1:1", Dialer: dial, Protocol: 2}}
 				client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:2", Dialer: dial})
 				defer client.Close()
 				m, err := redislock.NewLockManager(client)

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 )
 
 // This file has what doctor says of the restart guard. It only reads, so it starts no pause.
@@ -92,7 +94,7 @@ func (t trial) readUptime(ctx context.Context) {
 		return
 	case err == nil:
 		err = errors.New("INFO does not tell the uptime")
-	case !isAnswer(err):
+	case !connect.IsAnswer(err):
 		t.add(t.name, check, warning, "not checked: %v", err)
 		return
 	}
@@ -104,7 +106,7 @@ func (t trial) readUptime(ctx context.Context) {
 // quorumGuard reports the nodes on which readUptime has failed. reached is the number of nodes that answer.
 func (x *examination) quorumGuard(reached int) {
 	l, effect := warning, "the quorum survives one failure less"
-	if reached-len(x.guardless) <= len(x.server.nodes)/2 {
+	if reached-len(x.guardless) <= len(x.server.Nodes)/2 {
 		l, effect = bad, "every acquisition fails"
 	}
 	for _, m := range x.guardless {

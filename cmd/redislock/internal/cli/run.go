@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
@@ -92,7 +93,7 @@ A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 			return a.supervised(cmd.Context(), j, c, func(ctx context.Context, m *redislock.LockManager) error {
 				lock, err := c.acquire(ctx, m, j, a.Warn, append(opts, j.note(cmd)))
 				if err != nil {
-					return c.notAcquired(ctx, m, j.key, a.server.replicas, err)
+					return c.notAcquired(ctx, m, j.key, a.server.Replicas, err)
 				}
 				return release(lock, j.run(lock), a)
 			})
@@ -100,7 +101,7 @@ A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 	}
 	j.flags(cmd)
 	flags := cmd.Flags()
-	a.server.replicas.flag(flags, replicasHelp)
+	a.server.Replicas.Flag(flags, replicasHelp)
 	flags.BoolVarP(&c.try, "try", "n", false, "fail if the key is taken; wait only for the restart guard, or with --min-hold for a Redis that is away")
 	value.DurationVar(flags, &c.wait, "wait", "w", 0, "maximum time to wait; 0 is the same as --try (default: no limit)")
 	value.DurationVar(flags, &c.minHold, "min-hold", "", 0, "keep the key taken for this long, even if the command finishes or fails sooner")
@@ -246,7 +247,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 		},
 	}
 	j.flags(cmd)
-	a.server.replicas.flag(cmd.Flags(), replicasHelp)
+	a.server.Replicas.Flag(cmd.Flags(), replicasHelp)
 	cmd.Flags().StringVar(&proclaim, "proclaim", "", "a value that identifies the leader, such as its address; shown by inspect")
 	return cmd
 }
@@ -254,7 +255,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 // notAcquired tells a key that is taken from a wait that ended before Redis replied, or in which nobody won the vote of
 // a quorum, from a lack of replicas, and from a lock that was lost before the command could start. Only the first is a
 // conflict, which -E 0 and --quiet may hide.
-func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, replicas replication, err error) error {
+func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, replicas connect.Replication, err error) error {
 	if _, own := errors.AsType[*exit.Error](err); own {
 		return err
 	}
@@ -288,7 +289,7 @@ func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key s
 
 // supervised calls do with all that a job needs, and gives its error an exit code.
 func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(context.Context, *redislock.LockManager) error) error {
-	if err := a.server.refuseAsKey(j.key); err != nil {
+	if err := a.server.RefuseAsKey(j.key); err != nil {
 		return err
 	}
 	// The library refuses this too, but by then its manager may have begun a pause in Redis.
@@ -313,11 +314,11 @@ func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(
 	defer j.end()
 	a.signals = signals
 
-	began, limit := time.Now(), probeWithin
+	began, limit := time.Now(), connect.ProbeWithin
 	if c.wait > 0 {
 		limit = min(limit, max(c.wait, time.Second))
 	}
-	if err := a.server.probe(ctx, limit, a.Warn); err != nil {
+	if err := a.server.Probe(ctx, limit, a.Warn); err != nil {
 		return failure(err)
 	}
 	c.probed = time.Since(began)
@@ -357,15 +358,15 @@ func release(lock *redislock.Lock, outcome error, a *app) error {
 
 // unconfirmed returns the failure of a call that ended with ErrNotAcquired although it saw no other holder, or else nil.
 // While a call waits for replicas it has the key, so a wait that ends just then may find itself as the holder.
-func unconfirmed(r replication, err error) error {
+func unconfirmed(r connect.Replication, err error) error {
 	held, taken := errors.AsType[*redislock.HeldError](err)
-	if !r.on() || taken && !slices.ContainsFunc(held.Info.Holders, isThisProcess) {
+	if !r.On() || taken && !slices.ContainsFunc(held.Info.Holders, isThisProcess) {
 		return nil
 	}
 	if taken {
 		err = errors.New("its turn had come, but --wait ended before the replicas answered")
 	}
-	return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("the lock was not confirmed as --replicas %d requires: %w", r.n, exit.ReasonOf(err))}
+	return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("the lock was not confirmed as --replicas %d requires: %w", r.N, exit.ReasonOf(err))}
 }
 
 // isThisProcess recognizes this process before it has written its note. A holder that has written one is another,

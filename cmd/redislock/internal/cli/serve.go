@@ -48,7 +48,7 @@ $` + breakToken + ` (at least 16 bytes). The page asks for the token and a reaso
 				opts = append(opts, redislockui.WithPattern(args[0]))
 			}
 			if breaks {
-				token, _ := a.server.env(breakToken)
+				token, _ := a.server.Env(breakToken)
 				if token = strings.TrimSpace(token); token == "" {
 					return exit.Usagef("--break needs a token in $" + breakToken)
 				}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
@@ -223,7 +224,7 @@ func (a *app) looking(parent context.Context, look func(context.Context, *redisl
 	defer closeAll()
 	ctx := a.catchSignals(parent)
 	defer a.signals.close()
-	if err := a.server.probe(ctx, probeWithin, a.Warn); err != nil {
+	if err := a.server.Probe(ctx, connect.ProbeWithin, a.Warn); err != nil {
 		return failure(err)
 	}
 	return failure(look(ctx, m))

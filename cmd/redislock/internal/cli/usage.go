@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/cobra"
@@ -80,8 +81,8 @@ func flagError(cmd *cobra.Command, err error) error {
 			return exit.Usagef("--%s %w", flag.Name, value.ErrDuration)
 		case errors.Is(err, value.ErrInterval):
 			return exit.Usagef("--%s %w", flag.Name, value.ErrInterval)
-		case errors.Is(err, errReplicas):
-			return exit.Usagef("--%s %w", flag.Name, errReplicas)
+		case errors.Is(err, connect.ErrReplicas):
+			return exit.Usagef("--%s %w", flag.Name, connect.ErrReplicas)
 		case flag.Value.Type() == "bool":
 			return exit.Usagef("--%s takes no value", flag.Name)
 		default:
@@ -109,8 +110,8 @@ func arguments(least, most int) cobra.PositionalArgs {
 			return err
 		}
 		switch {
-		case least == 0 && len(args) > 0 && serverURL.MatchString(args[0]):
-			return errURLAsArgument
+		case least == 0 && len(args) > 0 && connect.URLPattern.MatchString(args[0]):
+			return connect.ErrURLAsArgument
 		case len(args) < least:
 			return exit.Usagef("the %s is missing: %s", strings.ToLower(strings.Fields(cmd.Use)[1]), cmd.UseLine())
 		case len(args) > most && strings.Contains(cmd.Use, "PATTERN"):
@@ -129,7 +130,7 @@ var withSecret = regexp.MustCompile(`(?is)\b(rediss?|valkeys?|unix)://.*(@|passw
 func refuseURLs(cmd *cobra.Command, args []string) (err error) {
 	for _, arg := range args {
 		if withSecret.MatchString(arg) {
-			return errURLAsArgument
+			return connect.ErrURLAsArgument
 		}
 	}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
@@ -180,8 +181,8 @@ func (a *app) guide(root *cobra.Command) {
 }
 
 func unknownCommand(root *cobra.Command, args []string) error {
-	if serverURL.MatchString(args[0]) {
-		return errURLAsArgument
+	if connect.URLPattern.MatchString(args[0]) {
+		return connect.ErrURLAsArgument
 	}
 	var names []string
 	for _, cmd := range root.Commands() {

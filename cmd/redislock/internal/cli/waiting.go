@@ -51,7 +51,7 @@ func (w *waiting) reach(ctx context.Context, m *redislock.LockManager) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	slow := make(chan bool, 1)
-	go func() { slow <- w.app.server.isSlow(ctx) }()
+	go func() { slow <- w.app.server.IsSlow(ctx) }()
 	_, err := m.Inspect(ctx, w.key)
 	if err == nil || <-slow || w.waits.Load() {
 		return nil

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package connect
 
 import (
 	"bufio"
@@ -24,20 +24,20 @@ import (
 // This file finds the mistakes that no retry mends, before the library meets them and can only report their symptoms.
 // A server that is down or slow is no mistake: it is left to the library, which may wait for it.
 
-// probeWithin is how long a probe waits for a server that does not answer.
-const probeWithin = 3 * time.Second
+// ProbeWithin is how long a probe waits for a server that does not answer.
+const ProbeWithin = 3 * time.Second
 
-// A mistake is a setting that does not fit the server. Its text names the cause and the remedy.
-type mistake struct {
-	addr, text   string
-	loginRefused bool
+// A Mistake is a setting that does not fit the server. Its text names the cause and the remedy.
+type Mistake struct {
+	Addr, Text   string
+	LoginRefused bool
 }
 
-func (m *mistake) Error() string { return m.addr + " " + m.text }
+func (m *Mistake) Error() string { return m.Addr + " " + m.Text }
 
-// probe fails if the settings do not fit so many of the servers that locks cannot work.
-func (s *server) probe(ctx context.Context, limit time.Duration, warn func(error)) error {
-	mistakes, hopeless := s.mistakes(ctx, s.nodes, s.needed(), limit)
+// Probe fails if the settings do not fit so many of the servers that locks cannot work.
+func (s *Servers) Probe(ctx context.Context, limit time.Duration, warn func(error)) error {
+	mistakes, hopeless := s.Mistakes(ctx, s.Nodes, s.needed(), limit)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -54,23 +54,23 @@ func (s *server) probe(ctx context.Context, limit time.Duration, warn func(error
 }
 
 // needed returns how many of the nodes must be usable.
-func (s *server) needed() int {
-	if s.quorum {
-		return len(s.nodes)/2 + 1
+func (s *Servers) needed() int {
+	if s.Quorum {
+		return len(s.Nodes)/2 + 1
 	}
 	return 1
 }
 
-// isSlow reports whether the servers answer a probe, but take over a second for it. Each of its round trips has the
+// IsSlow reports whether the servers answer a probe, but take over a second for it. Each of its round trips has the
 // client's whole timeout, whereas a call of the library has one limit for all of them.
-func (s *server) isSlow(ctx context.Context) bool {
+func (s *Servers) IsSlow(ctx context.Context) bool {
 	began := time.Now()
-	_, good := s.probeNodes(ctx, s.nodes, s.needed())
+	_, good := s.probeNodes(ctx, s.Nodes, s.needed())
 	return good == s.needed() && time.Since(began) > time.Second
 }
 
-// mistakes probes nodes until the needed number is known to be usable, and reports whether too few can be.
-func (s *server) mistakes(ctx context.Context, nodes []*redis.Options, needed int, limit time.Duration) (all []*mistake, hopeless bool) {
+// Mistakes probes nodes until the needed number is known to be usable, and reports whether too few can be.
+func (s *Servers) Mistakes(ctx context.Context, nodes []*redis.Options, needed int, limit time.Duration) (all []*Mistake, hopeless bool) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	all, _ = s.probeNodes(ctx, nodes, needed)
@@ -78,7 +78,7 @@ func (s *server) mistakes(ctx context.Context, nodes []*redis.Options, needed in
 }
 
 // probeNodes returns the mistakes that it has found, and how many nodes are usable. It stops at the needed number.
-func (s *server) probeNodes(ctx context.Context, nodes []*redis.Options, needed int) (all []*mistake, good int) {
+func (s *Servers) probeNodes(ctx context.Context, nodes []*redis.Options, needed int) (all []*Mistake, good int) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	results := make(chan error, len(nodes))
@@ -87,7 +87,7 @@ func (s *server) probeNodes(ctx context.Context, nodes []*redis.Options, needed 
 	}
 	for left := len(nodes); left > 0 && good < needed; left-- {
 		err := <-results
-		if m, wrong := errors.AsType[*mistake](err); wrong {
+		if m, wrong := errors.AsType[*Mistake](err); wrong {
 			all = append(all, m)
 		} else if err == nil {
 			good++
@@ -97,40 +97,40 @@ func (s *server) probeNodes(ctx context.Context, nodes []*redis.Options, needed 
 }
 
 // probeNode returns nil if the node can be used, a *mistake, or another error if that is not known when ctx ends.
-func (s *server) probeNode(ctx context.Context, node *redis.Options) error {
+func (s *Servers) probeNode(ctx context.Context, node *redis.Options) error {
 	const password = "put it in REDISCLI_AUTH, or in the URL: redis://:PASSWORD@HOST:PORT"
-	client, mode, err := greet(ctx, node, password)
-	defer discard(client)
-	wrong := func(text string) error { return &mistake{addr: node.Addr, text: text} }
+	client, mode, err := Greet(ctx, node, password)
+	defer Discard(client)
+	wrong := func(text string) error { return &Mistake{Addr: node.Addr, Text: text} }
 	switch {
 	case err != nil || mode == "": // a proxy may not tell
 		return err
 	case mode == "cluster" && !s.cluster && !hidesCluster(ctx, client):
 		return wrong("is a node of a Redis Cluster: use --cluster")
-	case mode == "sentinel" && s.failover == nil:
+	case mode == "sentinel" && s.Failover == nil:
 		return wrong("is a sentinel: use --sentinel NAME" + masters(ctx, client))
-	case mode != "sentinel" && s.failover != nil:
+	case mode != "sentinel" && s.Failover != nil:
 		return wrong("is not a sentinel: leave out --sentinel, or give the address of a sentinel (usually port 26379)")
-	case s.failover == nil:
+	case s.Failover == nil:
 		return nil
 	}
-	addr, err := client.Do(ctx, "sentinel", "get-master-addr-by-name", s.sentinel).StringSlice()
+	addr, err := client.Do(ctx, "sentinel", "get-master-addr-by-name", s.Sentinel).StringSlice()
 	if errors.Is(err, redis.Nil) {
 		return wrong("knows no master of the name in --sentinel" + masters(ctx, client))
 	} else if err != nil || len(addr) != 2 {
 		return err
 	}
 	master := *node
-	master.Addr, master.Username, master.Password = net.JoinHostPort(addr[0], addr[1]), s.failover.Username, s.failover.Password
-	second, _, err := greet(ctx, &master, "that before the @ is for the sentinels; put the master's in REDISCLI_AUTH, or add ?password=PASSWORD to the URL")
-	discard(second)
+	master.Addr, master.Username, master.Password = net.JoinHostPort(addr[0], addr[1]), s.Failover.Username, s.Failover.Password
+	second, _, err := Greet(ctx, &master, "that before the @ is for the sentinels; put the master's in REDISCLI_AUTH, or add ?password=PASSWORD to the URL")
+	Discard(second)
 	return err
 }
 
 // hidesCluster reports whether the server is one endpoint in front of a cluster, which takes a plain client.
 func hidesCluster(ctx context.Context, client *redis.Client) bool {
 	err := client.Do(ctx, "cluster", "slots").Err()
-	return isAnswer(err) && !redis.HasErrorPrefix(err, "NOPERM") && !redis.HasErrorPrefix(err, "LOADING") && !redis.HasErrorPrefix(err, "BUSY")
+	return IsAnswer(err) && !redis.HasErrorPrefix(err, "NOPERM") && !redis.HasErrorPrefix(err, "LOADING") && !redis.HasErrorPrefix(err, "BUSY")
 }
 
 // masters lists the names that a sentinel knows, as the end of a sentence.
@@ -138,7 +138,7 @@ func masters(ctx context.Context, sentinel *redis.Client) string {
 	all, _ := sentinel.Do(ctx, "sentinel", "masters").Slice()
 	var names []string
 	for _, master := range all {
-		names = append(names, field(master, "name"))
+		names = append(names, Field(master, "name"))
 	}
 	if names == nil {
 		return ""
@@ -146,8 +146,8 @@ func masters(ctx context.Context, sentinel *redis.Client) string {
 	return "; it knows " + strings.Join(names, ", ")
 }
 
-// field returns a text from a reply that is a map, in RESP3 or RESP2.
-func field(reply any, name string) (text string) {
+// Field returns a text from a reply that is a map, in RESP3 or RESP2.
+func Field(reply any, name string) (text string) {
 	switch reply := reply.(type) {
 	case map[any]any:
 		text, _ = reply[name].(string)
@@ -170,8 +170,8 @@ func forOneRequest(node *redis.Options) *redis.Options {
 	}
 }
 
-// greet connects and asks the server what it is, with HELLO, which every user may send. The caller closes the client.
-func greet(ctx context.Context, node *redis.Options, wherePassword string) (client *redis.Client, mode string, err error) {
+// Greet connects and asks the server what it is, with HELLO, which every user may send. The caller closes the client.
+func Greet(ctx context.Context, node *redis.Options, wherePassword string) (client *redis.Client, mode string, err error) {
 	client = redis.NewClient(forOneRequest(node))
 	type answer struct {
 		reply any
@@ -180,7 +180,7 @@ func greet(ctx context.Context, node *redis.Options, wherePassword string) (clie
 	answered := make(chan answer, 1)
 	go func() { // ends when the client is closed
 		reply, err := client.Do(ctx, "hello").Result()
-		if isAnswer(err) && !refusesLogin(err) { // it does not know HELLO
+		if IsAnswer(err) && !RefusesLogin(err) { // it does not know HELLO
 			reply, err = nil, client.Ping(ctx).Err()
 		}
 		answered <- answer{reply, err}
@@ -195,17 +195,17 @@ func greet(ctx context.Context, node *redis.Options, wherePassword string) (clie
 		select {
 		case a := <-answered:
 			if text := diagnose(ctx, node, a.err, wherePassword); text != "" {
-				return client, "", &mistake{addr: node.Addr, text: text, loginRefused: refusesLogin(a.err)}
+				return client, "", &Mistake{Addr: node.Addr, Text: text, LoginRefused: RefusesLogin(a.err)}
 			}
-			if isAnswer(a.err) {
+			if IsAnswer(a.err) {
 				return client, "", nil
 			}
-			return client, field(a.reply, "mode"), a.err
+			return client, Field(a.reply, "mode"), a.err
 		case <-suspicion:
 			go func() { plain <- speaksPlain(ctx, node.Addr) }()
 		case is := <-plain:
 			if is {
-				return client, "", &mistake{addr: node.Addr, text: withoutTLS}
+				return client, "", &Mistake{Addr: node.Addr, Text: withoutTLS}
 			}
 		case <-ctx.Done():
 			return client, "", fmt.Errorf("%s does not answer", node.Addr)
@@ -219,7 +219,7 @@ const withoutTLS = "does not speak TLS: use redis:// without --tls, or the serve
 const orSkipVerify = ". If your provider's certificate is self-signed, add ?skip_verify=true to the URL; " +
 	"anybody on the network path can then pose as the server and read the password"
 
-func refusesLogin(err error) bool {
+func RefusesLogin(err error) bool {
 	text := err.Error()
 	return strings.HasPrefix(text, "NOAUTH") || strings.Contains(text, "WRONGPASS") || strings.Contains(text, "invalid password")
 }
@@ -234,11 +234,11 @@ func diagnose(ctx context.Context, node *redis.Options, err error, wherePassword
 	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	hungUp := hasHungUp(err)
 	switch text := err.Error(); {
-	case refusesLogin(err) && node.Password == "":
+	case RefusesLogin(err) && node.Password == "":
 		return "wants a password: " + wherePassword
-	case refusesLogin(err) && value.Unwrap(node.Password) != node.Password:
+	case RefusesLogin(err) && value.Unwrap(node.Password) != node.Password:
 		return "refuses the password, which has quotes or spaces around it: remove them"
-	case refusesLogin(err):
+	case RefusesLogin(err):
 		return "refuses the user or the password: check them in the URL and in REDISCLI_AUTH"
 	case strings.Contains(text, "unknown command") && node.Password != "":
 		return "knows neither HELLO nor AUTH: leave out the password" // its reply would repeat the password
@@ -330,26 +330,26 @@ func speaksTLS(ctx context.Context, addr string) bool {
 	return unverified
 }
 
-// addressOf returns the address of a server. A client of Sentinel has none in its options.
-func (s *server) addressOf(ctx context.Context, node *redis.Client) string {
-	if s.failover == nil {
+// AddressOf returns the address of a server. A client of Sentinel has none in its options.
+func (s *Servers) AddressOf(ctx context.Context, node *redis.Client) string {
+	if s.Failover == nil {
 		return node.Options().Addr
 	}
-	for _, options := range s.nodes {
+	for _, options := range s.Nodes {
 		sentinel := redis.NewSentinelClient(forOneRequest(options))
-		addr, err := sentinel.GetMasterAddrByName(ctx, s.sentinel).Result()
-		discard(sentinel)
+		addr, err := sentinel.GetMasterAddrByName(ctx, s.Sentinel).Result()
+		Discard(sentinel)
 		if err == nil && len(addr) == 2 {
 			return net.JoinHostPort(addr[0], addr[1])
 		}
 	}
-	return s.sentinel
+	return s.Sentinel
 }
 
-func isDenied(err error) bool { return isAnswer(err) && strings.Contains(err.Error(), "NOPERM") }
+func IsDenied(err error) bool { return IsAnswer(err) && strings.Contains(err.Error(), "NOPERM") }
 
-// isAnswer reports whether err is a reply from Redis rather than a network error.
-func isAnswer(err error) bool {
+// IsAnswer reports whether err is a reply from Redis rather than a network error.
+func IsAnswer(err error) bool {
 	_, ok := errors.AsType[redis.Error](err)
 	return ok
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package connect
 
 import (
 	"fmt"
@@ -16,31 +16,31 @@ import (
 )
 
 // resolved reads the flags and the environment as a subcommand does, and connects to nothing.
-func resolved(t *testing.T, env map[string]string, flags ...string) (*server, error) {
+func resolved(t *testing.T, env map[string]string, flags ...string) (*Servers, error) {
 	t.Helper()
 	s := parsed(t, env, flags...)
 	return s, s.resolve()
 }
 
-func parsed(t *testing.T, env map[string]string, flags ...string) *server {
+func parsed(t *testing.T, env map[string]string, flags ...string) *Servers {
 	t.Helper()
-	s, root := newServer(clitest.Lookup(env)), new(cobra.Command)
-	s.flags(root)
+	s, root := New(clitest.Lookup(env)), new(cobra.Command)
+	s.Flags(root)
 	require.NoError(t, root.ParseFlags(flags))
 	return s
 }
 
 // target describes where a server would connect.
-func target(s *server) string {
+func target(s *Servers) string {
 	var all []string
-	for _, node := range s.nodes {
+	for _, node := range s.Nodes {
 		text := fmt.Sprintf("%s:%s@%s/%d", node.Username, node.Password, node.Addr, node.DB)
 		if node.TLSConfig != nil {
 			text += "+tls"
 		}
 		all = append(all, text)
 	}
-	if o := s.failover; o != nil {
+	if o := s.Failover; o != nil {
 		all = append(all, fmt.Sprintf("-> %s:%s@%s/%d", o.Username, o.Password, o.MasterName, o.DB))
 	}
 	return strings.Join(all, " ")
@@ -51,7 +51,7 @@ func TestSkipVerifyAppliesToEveryTopology(t *testing.T) {
 	for _, flags := range []string{"", "--cluster", "--sentinel=m"} {
 		s, err := resolved(t, nil, strings.Fields("-u rediss://db?skip_verify=true "+flags)...)
 		require.NoError(t, err, flags)
-		require.True(t, s.nodes[0].TLSConfig.InsecureSkipVerify, flags)
+		require.True(t, s.Nodes[0].TLSConfig.InsecureSkipVerify, flags)
 	}
 }
 
@@ -192,12 +192,12 @@ func TestNoPasswordIsPrintedOrTakenForAHost(t *testing.T) {
 			continue
 		}
 		accepted++
-		require.Len(t, s.nodes, 1, "%q", text)
-		require.Equal(t, "db.test:7001", s.nodes[0].Addr, "%q", text)
+		require.Len(t, s.Nodes, 1, "%q", text)
+		require.Equal(t, "db.test:7001", s.Nodes[0].Addr, "%q", text)
 
 		s, err = resolved(t, map[string]string{"REDIS_URL": "redis://" + url.UserPassword("app", password.Text).String() + "@db.test:7001"})
 		require.NoError(t, err)
-		require.Equal(t, password.Text, s.nodes[0].Password)
+		require.Equal(t, password.Text, s.Nodes[0].Password)
 	}
 	require.Greater(t, accepted, 200)
 }

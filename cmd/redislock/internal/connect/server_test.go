@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package connect
 
 import (
 	"strings"
@@ -21,9 +21,9 @@ func TestNoClientAsksForMaintenanceNotifications(t *testing.T) {
 	cluster, err := resolved(t, nil, "--cluster", "-u", "db:7001")
 	require.NoError(t, err)
 	for name, config := range map[string]*maintnotifications.Config{
-		"one server": single.nodes[0].MaintNotificationsConfig,
+		"one server": single.Nodes[0].MaintNotificationsConfig,
 		"cluster":    cluster.seeds.MaintNotificationsConfig,
-		"probe":      forOneRequest(cluster.nodes[0]).MaintNotificationsConfig,
+		"probe":      forOneRequest(cluster.Nodes[0]).MaintNotificationsConfig,
 	} {
 		require.NotNil(t, config, name)
 		require.Equal(t, maintnotifications.ModeDisabled, config.Mode, name)
@@ -32,9 +32,9 @@ func TestNoClientAsksForMaintenanceNotifications(t *testing.T) {
 
 func TestURLIsTreatedAsAKeyOnlyIfAServerIsGiven(t *testing.T) {
 	t.Parallel()
-	require.Error(t, (&server{env: clitest.Lookup(nil)}).refuseAsKey("redis://db"))
-	require.NoError(t, (&server{env: clitest.Lookup(nil)}).refuseAsKey("redis:backup"))
-	require.NoError(t, (&server{env: clitest.Lookup(nil), urls: []string{"db"}}).refuseAsKey("redis://db"))
+	require.Error(t, (&Servers{Env: clitest.Lookup(nil)}).RefuseAsKey("redis://db"))
+	require.NoError(t, (&Servers{Env: clitest.Lookup(nil)}).RefuseAsKey("redis:backup"))
+	require.NoError(t, (&Servers{Env: clitest.Lookup(nil), urls: []string{"db"}}).RefuseAsKey("redis://db"))
 }
 
 func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
@@ -45,7 +45,7 @@ func TestWaitForReplicasEndsBeforeTheClientGivesUp(t *testing.T) {
 		} {
 			s, err := resolved(t, nil, strings.Fields(topology+" -u redis://host.test"+query)...)
 			require.NoError(t, err)
-			require.Equal(t, want, s.replicas.timeout, topology+query)
+			require.Equal(t, want, s.Replicas.timeout, topology+query)
 		}
 	}
 }
@@ -55,13 +55,13 @@ func TestTheCommandMatchesEitherKindOfSentinelClient(t *testing.T) {
 	sentinels := redistest.StartPatientSentinels(t, 1, 1).Sentinels
 	for flags, cluster := range map[string]bool{"": false, " --failover-cluster": true, "?route_randomly=true": true} {
 		s := parsed(t, nil, strings.Fields("--sentinel "+sentinels.Name+" -u "+sentinels.Addrs()[0]+flags)...)
-		clients, err := s.clients()
+		clients, err := s.Clients()
 		require.NoError(t, err)
 		_, is := clients[0].(*redis.ClusterClient)
 		require.Equal(t, cluster, is, flags)
-		require.Equal(t, []any{time.Second, -1}, []any{s.failover.ReadTimeout, s.failover.MaxRetries}, "to get past a silent sentinel")
+		require.Equal(t, []any{time.Second, -1}, []any{s.Failover.ReadTimeout, s.Failover.MaxRetries}, "to get past a silent sentinel")
 		require.NoError(t, clients[0].Set(t.Context(), "key", flags, 0).Err())
-		discard(clients...)
+		Discard(clients...)
 	}
 	clitest.Nowhere(t).Output(t, exit.Usage, "--failover-cluster", "ls")
 }
