@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// This file has the rules by which doctor_checklist.go judges one member.
+// This file has the rules by which checklist.go judges one member.
 
 // A comparison is the outcome of one rule. It is zero if the rule does not apply, or its subject could not be read.
 type comparison struct {

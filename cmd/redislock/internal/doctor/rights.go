@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"context"
@@ -100,10 +100,10 @@ func lacking(ctx context.Context, node *redis.Client, rights ...right) (missing 
 // neededRights returns the rights without which these callers get no lock.
 func (t trial) neededRights() []right {
 	needed, _, _ := rightsFor(t.scratch)
-	if t.poll.On() && !t.quorum {
+	if t.Poll.On() && !t.quorum {
 		needed = slices.DeleteFunc(needed, func(r right) bool { return slices.Contains([]string{"+time", "+publish", "+pubsub|numsub"}, r.name) })
 	}
-	if t.prefix+t.key != doctorKey {
+	if t.prefix+t.Key != DefaultKey {
 		needed = append(needed, t.rightToKey())
 	}
 	return needed
@@ -111,7 +111,7 @@ func (t trial) neededRights() []right {
 
 // rightToKey works on any node of a cluster, which checks permissions before it redirects a client.
 func (t trial) rightToKey() right {
-	return right{"~" + t.prefix + t.key, []any{"GET", t.prefix + t.key}}
+	return right{"~" + t.prefix + t.Key, []any{"GET", t.prefix + t.Key}}
 }
 
 // lackingOnReplica returns the rights that the user would miss after a failover. A replica checks permissions before
@@ -148,7 +148,7 @@ func (t trial) rights(ctx context.Context) {
 	needed := t.neededRights()
 	_, leading, listing := rightsFor(t.scratch)
 	lacks := func(rights ...right) ([]string, error) { return lacking(ctx, t.node, rights...) }
-	if t.prefix+t.key == doctorKey { // any other key is among the needed rights
+	if t.prefix+t.Key == DefaultKey { // any other key is among the needed rights
 		if missing, _ := lacks(t.rightToKey()); missing != nil {
 			t.mu.Lock()
 			t.keyDenied = true
@@ -188,7 +188,7 @@ func (t trial) isEssential(command string) bool {
 	case "MGET":
 		return t.quorum
 	case "EXISTS", "INCRBY", "ZADD", "ZPOPMIN", "ZRANGE", "ZRANK", "ZREM", "ZSCORE":
-		return !t.quorum && !t.poll.On()
+		return !t.quorum && !t.Poll.On()
 	}
 	return true
 }

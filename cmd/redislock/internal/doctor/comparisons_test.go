@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ import (
 
 // onChecklist returns an imitation of what doctor reads from a setup with the values of the manual's checklist. Real
 // servers with those values would refuse writes, or fail over, when the machine is busy.
-func onChecklist(t *testing.T, cluster bool) *examination {
+func onChecklist(t *testing.T, cluster bool) *Examination {
 	t.Helper()
 	page, err := os.ReadFile("../../../../docs/redis.md")
 	require.NoError(t, err)
@@ -34,8 +34,8 @@ func onChecklist(t *testing.T, cluster bool) *examination {
 		return m
 	}
 
-	x := &examination{server: new(connect.Servers), slots: cluster}
-	x.maxTTL, err = time.ParseDuration(advised("--restart-guard"))
+	x := &Examination{server: new(connect.Servers), slots: cluster}
+	x.MaxTTL, err = time.ParseDuration(advised("--restart-guard"))
 	require.NoError(t, err)
 	x.server.Replicas.N = with("", "--replicas").settings["--replicas"]
 	ofTopology := []string{nodeTimeout, migration}
@@ -63,7 +63,7 @@ func onChecklist(t *testing.T, cluster bool) *examination {
 }
 
 // judged returns the checklist's findings of one level, as lines of "server: text".
-func judged(x *examination, l level) (lines string) {
+func judged(x *Examination, l level) (lines string) {
 	x.findings = nil
 	x.compareWithChecklist()
 	for _, f := range x.findings {
@@ -75,7 +75,7 @@ func judged(x *examination, l level) (lines string) {
 }
 
 // warnsOnly requires one warning, which matches the pattern, or none if that is empty.
-func warnsOnly(t *testing.T, x *examination, pattern string) {
+func warnsOnly(t *testing.T, x *Examination, pattern string) {
 	t.Helper()
 	require.Empty(t, judged(x, bad))
 	if pattern == "" {
@@ -134,7 +134,7 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 		backup  = "ip=a,port=0,state=online,offset=0"
 	)
 	type setup struct {
-		*examination
+		*Examination
 		master, r0, r1 map[string]string // their INFO
 		s0             *view
 	}
@@ -146,9 +146,9 @@ func TestDoctorTellsSlipsFromRightSetups(t *testing.T) {
 		"waiting for all replicas": {func(s setup) { s.server.Replicas.N = 2 }, "m: .* after a failover: use 1"},
 		"waiting for no replica":   {func(s setup) { s.server.Replicas.N = 0 }, ""},
 
-		"a short TTL":                   {func(s setup) { s.maxTTL = 10 * time.Second }, ""},
-		"a long timeout and a long TTL": {func(s setup) { s.sentinels[0].settings[downAfter], s.maxTTL = 30000, 62*time.Second }, ""},
-		"a long timeout and no TTL":     {func(s setup) { s.sentinels[0].settings[downAfter], s.maxTTL = 30000, 0 }, ""},
+		"a short TTL":                   {func(s setup) { s.MaxTTL = 10 * time.Second }, ""},
+		"a long timeout and a long TTL": {func(s setup) { s.sentinels[0].settings[downAfter], s.MaxTTL = 30000, 62*time.Second }, ""},
+		"a long timeout and no TTL":     {func(s setup) { s.sentinels[0].settings[downAfter], s.MaxTTL = 30000, 0 }, ""},
 
 		"a chain":                        {func(s setup) { s.r0["slave0"] = replica }, `r0: it has replicas of its own \(a:1\)`},
 		"a chain that is never promoted": {func(s setup) { s.r0["slave0"], s.r0["slave_priority"] = replica, "0" }, ""},

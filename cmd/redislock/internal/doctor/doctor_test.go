@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"context"
@@ -64,7 +64,7 @@ func TestDoctorDetectsTwoHoldersBehindALoadBalancer(t *testing.T) {
 	servers := []*redis.Client{clitest.Behind(t), clitest.Behind(t)}
 	var granted atomic.Bool // the first request for the lock goes to the other server
 	s := clitest.Imitation{Subscriptions: servers[0].Options().Addr, Answer: func(args []string) (any, error) {
-		if args[0] == "eval" && args[3] == doctorKey && !granted.Swap(true) {
+		if args[0] == "eval" && args[3] == DefaultKey && !granted.Swap(true) {
 			return clitest.Forward(servers[1], args)
 		}
 		return clitest.Forward(servers[0], args)
@@ -150,7 +150,7 @@ func TestDoctorParsesMockedServerInfo(t *testing.T) {
 		"CRDT":            {usual + "role:master crdt_config_version:1", "", "role", clitest.Problem, "Active-Active"},
 		"CRDT on request": {usual + "role:master", "crdt_config_version:1", "role", clitest.Problem, "Active-Active"},
 		"replica":         {usual + "role:slave", "", "role", clitest.Problem, "connect to the master"},
-		"with replicas":   {usual + "role:master connected_slaves:2", "", "role", clitest.OK, "two leaders in a partition: see " + checklist},
+		"with replicas":   {usual + "role:master connected_slaves:2", "", "role", clitest.OK, "two leaders in a partition: see " + Checklist},
 		"no role":         {"", "", "role", clitest.Warning, "does not tell"},
 		"Redis 5":         {"redis_version:5.0.14 role:master", "", "version", clitest.Problem, "upgrade to 6.0"},
 		"Kvrocks":         {"redis_version:4.0.0 kvrocks_version:2.14.0 role:master", "", "version", clitest.OK, "Kvrocks 2.14.0"},
@@ -328,7 +328,7 @@ func TestDoctorNamesAnyRefusalOfEvalSha(t *testing.T) {
 			proxy.Answer = func(args []string) (any, error) { return clitest.Forward(server, args) }
 			options, err := redis.ParseURL(string(proxy.Start(t)))
 			require.NoError(t, err)
-			client, x := redis.NewClient(options), new(examination)
+			client, x := redis.NewClient(options), new(Examination)
 			defer client.Close()
 			trial{x, "proxy", client, client, scratchKey("")}.scripts(t.Context())
 			f := x.findings[0]

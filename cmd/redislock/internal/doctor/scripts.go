@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"cmp"
@@ -76,7 +76,7 @@ func (t trial) clock(ctx context.Context) {
 		t.add(t.name, check, good, "they may read the server's clock")
 	case !connect.IsAnswer(err):
 		t.add(t.name, check, bad, "cannot be checked: %v", err)
-	case t.poll.On() && !t.quorum:
+	case t.Poll.On() && !t.quorum:
 		t.add(t.name, check, warning, "they may not call TIME, and polling does without it, but Resume and WithSteal fail, "+
 			"and tokens restart from the caller's clock if Redis loses data")
 	case t.quorum:

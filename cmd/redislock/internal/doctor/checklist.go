@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"slices"
@@ -12,8 +12,8 @@ import (
 
 // This file compares masters, replicas and sentinels with the checklist for production.
 
-// checklist lists the settings that together keep a lock to one holder.
-const checklist = "https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production"
+// Checklist lists the settings that together keep a lock to one holder.
+const Checklist = "https://github.com/redislock/redislock/blob/main/docs/redis.md#checklist-for-production"
 
 // The checklist's values.
 const (
@@ -27,14 +27,14 @@ const (
 )
 
 // followsChecklist reports whether the user has named one of the checklist's options.
-func (x *examination) followsChecklist() bool { return x.maxTTL > 0 || x.server.Replicas.On() }
+func (x *Examination) followsChecklist() bool { return x.MaxTTL > 0 || x.server.Replicas.On() }
 
 // compareWithChecklist judges what readSentinels and readShard have read.
-func (x *examination) compareWithChecklist() {
+func (x *Examination) compareWithChecklist() {
 	slices.SortFunc(x.masters, func(a, b shard) int { return strings.Compare(a.master.addr, b.master.addr) })
 	timeout := x.failoverTimeout()
 	for _, m := range x.sentinels {
-		x.verdict(m, "sentinel", m.compareTimeout(x.maxTTL), m.compareReach(), m.compareQuorum(), m.compareMaster(x.sentinels))
+		x.verdict(m, "sentinel", m.compareTimeout(x.MaxTTL), m.compareReach(), m.compareQuorum(), m.compareMaster(x.sentinels))
 	}
 	failsOver := x.slots || x.server.Failover != nil
 	for _, s := range x.masters {
@@ -55,7 +55,7 @@ func (x *examination) compareWithChecklist() {
 }
 
 // checkFailover warns if a master may have replaced one that is still running, or cannot be replaced itself.
-func (x *examination) checkFailover(s shard) {
+func (x *Examination) checkFailover(s shard) {
 	if s.isStalled(x.server.Replicas.N) {
 		x.add(s.master.addr, "failover", warning, "if it has replaced another master, give it no fresh replica while "+
 			"that one is away with a replica of its own: both could then grant the same lock. If it will not return, stop it for good first")
@@ -66,10 +66,10 @@ func (x *examination) checkFailover(s shard) {
 }
 
 // compareMembers gives a verdict on a master and on each of its replicas.
-func (x *examination) compareMembers(s shard, timeout time.Duration) {
+func (x *Examination) compareMembers(s shard, timeout time.Duration) {
 	common := func(m member) []comparison {
 		return []comparison{
-			m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.maxTTL),
+			m.compareVersion(), m.compareMinReplicas(s), m.compareLag(timeout), m.compareTimeout(x.MaxTTL),
 			m.compareSyncDelay(), m.compareMigration(),
 		}
 	}
@@ -84,12 +84,12 @@ func (x *examination) compareMembers(s shard, timeout time.Duration) {
 }
 
 // mayPromote reports whether a failover may choose this replica. A cluster ignores replica-priority.
-func (x *examination) mayPromote(replica member) bool {
+func (x *Examination) mayPromote(replica member) bool {
 	return x.slots || replica.info["slave_priority"] != "0"
 }
 
 // failoverTimeout returns the shortest time after which any member takes a master for dead, or 0 if none is known.
-func (x *examination) failoverTimeout() (shortest time.Duration) {
+func (x *Examination) failoverTimeout() (shortest time.Duration) {
 	all := slices.Clone(x.sentinels)
 	for _, s := range x.masters {
 		all = append(all, s.members()...)
@@ -103,7 +103,7 @@ func (x *examination) failoverTimeout() (shortest time.Duration) {
 }
 
 // verdict warns of a member's deviations, and of what could not be read. An all-clear names what was compared.
-func (x *examination) verdict(m member, role string, comparisons ...comparison) {
+func (x *Examination) verdict(m member, role string, comparisons ...comparison) {
 	const check = "checklist"
 	var passed []string
 	deviant := false
@@ -148,7 +148,7 @@ const (
 )
 
 // countReplicas checks that a master has enough replicas, and that acquisitions can wait for them.
-func (x *examination) countReplicas(s shard) {
+func (x *Examination) countReplicas(s shard) {
 	const check = "replicas"
 	name, chosen := s.master.addr, x.server.Replicas.N
 	switch right := s.toRequire(chosen); {
@@ -158,7 +158,7 @@ func (x *examination) countReplicas(s shard) {
 		x.add(name, check, bad, "%d online, and --replicas is %d, so every acquisition fails: it needs %d replicas, one of them to spare", s.online, chosen, chosen+1)
 	case s.online < fewestReplicas:
 		x.add(name, check, warning, "%d online: it needs %d replicas, or a failover either stops all locks or can give one two holders. See %s",
-			s.online, fewestReplicas, checklist)
+			s.online, fewestReplicas, Checklist)
 	case chosen > 0 && chosen != right:
 		harm := tooMany
 		if chosen < right {

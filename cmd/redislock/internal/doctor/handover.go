@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"context"
@@ -11,10 +11,10 @@ import (
 )
 
 // handover makes one caller wait for another. Each has its own manager, as two processes would.
-func (x *examination) handover(ctx context.Context, newManager managerFunc) {
+func (x *Examination) handover(ctx context.Context, newManager managerFunc) {
 	const check = "handover"
 	if x.keyDenied {
-		x.add("all", check, warning, "not tried, because the user may not lock %s: name its keys, as in --prefix app: or --key app:x", doctorKey)
+		x.add("all", check, warning, "not tried, because the user may not lock %s: name its keys, as in --prefix app: or --key app:x", DefaultKey)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineWithin)
@@ -33,7 +33,7 @@ func (x *examination) handover(ctx context.Context, newManager managerFunc) {
 	}))
 	var managers [2]*redislock.LockManager
 	for i := range managers {
-		m, err := newManager(x.poll.With(redislock.WithOwner("redislock doctor"), await)...)
+		m, err := newManager(x.Poll.With(redislock.WithOwner("redislock doctor"), await)...)
 		if err != nil {
 			fail("cannot create a lock manager", err)
 			return
@@ -42,13 +42,13 @@ func (x *examination) handover(ctx context.Context, newManager managerFunc) {
 		managers[i] = m
 	}
 	const ttl = 10 * time.Second
-	first, err := managers[0].Acquire(ctx, x.key, ttl, redislock.WithAutoRenew(examineWithin))
+	first, err := managers[0].Acquire(ctx, x.Key, ttl, redislock.WithAutoRenew(examineWithin))
 	if err != nil {
 		fail("cannot acquire", err)
 		return
 	}
 	defer first.Unlock()
-	second := managers[1].Lock(ctx, x.key, ttl)
+	second := managers[1].Lock(ctx, x.Key, ttl)
 	defer second.Unlock()
 	select {
 	case <-queued:

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"context"
@@ -28,11 +28,11 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 		tag := ":" + t.scratch[strings.Index(t.scratch, "{"):strings.Index(t.scratch, "}")+1]
 		keys, pause = []string{keys[0] + tag}, pause+tag
 	}
-	if t.maxTTL == 0 && t.client.Get(ctx, keys[0]).Val() == "" {
+	if t.MaxTTL == 0 && t.client.Get(ctx, keys[0]).Val() == "" {
 		return
 	}
 	unusable := bad
-	if t.maxTTL == 0 {
+	if t.MaxTTL == 0 {
 		unusable = warning // it may be another user's
 	}
 	reply, err := t.client.Eval(ctx, readMarker, keys).StringSlice()
@@ -49,7 +49,7 @@ func (t trial) restartGuard(ctx context.Context, info map[string]string) {
 	now, _ := strconv.ParseInt(reply[1], 10, 64)
 	since, err := strconv.ParseInt(strings.TrimPrefix(reply[2], id+" "), 10, 64)
 	age := time.Duration(now-since) * time.Millisecond
-	switch left := max(t.maxTTL-age, t.client.PTTL(ctx, pause).Val()); {
+	switch left := max(t.MaxTTL-age, t.client.PTTL(ctx, pause).Val()); {
 	case err != nil || age < 0:
 		l := warning
 		if reply[2] == "" { // a new setup, or a cluster that locks no key in this slot
@@ -90,7 +90,7 @@ func (t trial) readUptime(ctx context.Context) {
 	text, err := t.eval(ctx, "return redis.call('INFO', 'server')").Text()
 	switch uptime := fields(text)["uptime_in_seconds"]; {
 	case uptime != "":
-		t.add(t.name, check, good, "up for %s s; it votes once it has been up for %v", uptime, t.maxTTL)
+		t.add(t.name, check, good, "up for %s s; it votes once it has been up for %v", uptime, t.MaxTTL)
 		return
 	case err == nil:
 		err = errors.New("INFO does not tell the uptime")
@@ -104,7 +104,7 @@ func (t trial) readUptime(ctx context.Context) {
 }
 
 // quorumGuard reports the nodes on which readUptime has failed. reached is the number of nodes that answer.
-func (x *examination) quorumGuard(reached int) {
+func (x *Examination) quorumGuard(reached int) {
 	l, effect := warning, "the quorum survives one failure less"
 	if reached-len(x.guardless) <= len(x.server.Nodes)/2 {
 		l, effect = bad, "every acquisition fails"

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"cmp"
@@ -18,7 +18,7 @@ import (
 	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 )
 
-// This file finds the replicas and the sentinels, and reads their settings. doctor_checklist.go judges them.
+// This file finds the replicas and the sentinels, and reads their settings. checklist.go judges them.
 
 // The settings that the checklist names.
 const (
@@ -149,7 +149,7 @@ func (m *member) note(name, value string) error {
 }
 
 // readSentinels reads the sentinels of the URLs and those that they know. It also returns the replicas that they know.
-func (x *examination) readSentinels(ctx context.Context) (sentinels []member, replicas []string) {
+func (x *Examination) readSentinels(ctx context.Context) (sentinels []member, replicas []string) {
 	given := x.server.Failover.SentinelAddrs
 	sentinels = visit(ctx, *x.server.Nodes[0], given, x.readSentinel)
 	var peers []string
@@ -167,7 +167,7 @@ func (x *examination) readSentinels(ctx context.Context) (sentinels []member, re
 	return sentinels, replicas
 }
 
-func (x *examination) readSentinel(ctx context.Context, sentinel *redis.Client, m *member) error {
+func (x *Examination) readSentinel(ctx context.Context, sentinel *redis.Client, m *member) error {
 	master, err := sentinel.Do(ctx, "sentinel", "master", x.server.Sentinel).Result()
 	if err != nil {
 		return fmt.Errorf("SENTINEL MASTER fails, so %s is unknown: %w", downAfter, err)
@@ -185,7 +185,7 @@ func (x *examination) readSentinel(ctx context.Context, sentinel *redis.Client, 
 }
 
 // knownTo returns the "replicas" or the other "sentinels" that a sentinel knows.
-func (x *examination) knownTo(ctx context.Context, sentinel *redis.Client, kind string) (known []instance, err error) {
+func (x *Examination) knownTo(ctx context.Context, sentinel *redis.Client, kind string) (known []instance, err error) {
 	all, err := sentinel.Do(ctx, "sentinel", kind, x.server.Sentinel).Slice()
 	if err != nil {
 		return nil, fmt.Errorf("its %s are unknown: %w", kind, err)
@@ -234,7 +234,7 @@ func (t trial) readShard(ctx context.Context, info map[string]string) {
 
 // getsPassword reports whether doctor may log in to a replica at this address. Behind a tunnel or NAT, an address from
 // INFO can lead to a stranger. inCluster has the addresses that a cluster gives for its nodes.
-func (x *examination) getsPassword(addr string, inCluster []string) bool {
+func (x *Examination) getsPassword(addr string, inCluster []string) bool {
 	return x.server.Failover != nil || // Sentinel sends its clients to the addresses from INFO too
 		x.server.Nodes[0].Password == "" || // there is nothing to give away
 		x.server.Nodes[0].TLSConfig != nil || // a stranger lacks the certificate

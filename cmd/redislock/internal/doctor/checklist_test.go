@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package doctor
 
 import (
 	"encoding/json"
@@ -204,7 +204,7 @@ func TestDoctorFindsSentinelsOfTwoMastersAndWithoutAQuorum(t *testing.T) {
 	tell(t, p.timer, "sentinel set "+redisserver.MasterName+" quorum 3")
 
 	// Each client of a whole run would pick a master by chance, so only the sentinels are read.
-	x := &examination{server: &connect.Servers{
+	x := &Examination{server: &connect.Servers{
 		Sentinel: redisserver.MasterName,
 		Nodes:    []*redis.Options{{}},
 		Failover: &redis.FailoverOptions{SentinelAddrs: []string{p.timer.Options().Addr, other.timer.Options().Addr}},
@@ -239,7 +239,7 @@ func TestDoctorKnowsThatAnUnannouncedReplicaCanBePromoted(t *testing.T) {
 
 	var m member
 	clitest.Eventually(t, func() bool {
-		m = visit(t.Context(), redis.Options{}, s.Addrs(), newExamination(&connect.Servers{Sentinel: s.Name}).readSentinel)[0]
+		m = visit(t.Context(), redis.Options{}, s.Addrs(), New(&connect.Servers{Sentinel: s.Name}).readSentinel)[0]
 		return m.view.master.runID != "" && len(m.view.replicas) == 1 && m.view.replicas[0].barred
 	}, "the sentinel has learnt both settings")
 	require.Zero(t, m.compareReach())
