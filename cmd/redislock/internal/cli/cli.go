@@ -19,17 +19,18 @@ import (
 	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/supervise"
 	"github.com/spf13/cobra"
 )
 
 // Main runs redislock with the arguments of the process. release is the version of a binary release, or "".
 func Main(release string) {
 	releasedAs = release
-	if runHelper() {
+	if supervise.RunHelper() {
 		return
 	}
 	logging.Disable() // the client's log; the library's errors and log cover what matters
-	endProcess(newApp(os.LookupEnv, os.Stdout, os.Stderr).execute(os.Args[1:]))
+	supervise.EndProcess(newApp(os.LookupEnv, os.Stdout, os.Stderr).execute(os.Args[1:]))
 }
 
 // app holds the state that all commands share.
@@ -37,8 +38,8 @@ type app struct {
 	*output.Printer
 	server  *connect.Servers
 	prefix  string
-	signals *switchboard // nil until signals are caught
-	refused *exit.Error  // why help was not shown
+	signals *supervise.Switchboard // nil until signals are caught
+	refused *exit.Error            // why help was not shown
 }
 
 func newApp(env func(string) (string, bool), out, errOut io.Writer) *app {
@@ -131,7 +132,7 @@ func (a *app) execute(args []string) *exit.Error {
 	if e.Err != nil && !(a.Quiet && e.Usual) {
 		a.Complain(e)
 	}
-	e.Dies = a.signals.wasStoppedBy(e.Signal)
+	e.Dies = a.signals.WasStoppedBy(e.Signal)
 	return e
 }
 
@@ -191,6 +192,6 @@ func (a *app) manager(clients []redis.UniversalClient, opts ...redislock.Option)
 
 // catchSignals returns a context that ends with SIGINT and the like. The caller closes a.signals.
 func (a *app) catchSignals(parent context.Context) (ctx context.Context) {
-	ctx, a.signals = openSwitchboard(parent, a.Printer)
+	ctx, a.signals = supervise.OpenSwitchboard(parent, a.Printer)
 	return ctx
 }

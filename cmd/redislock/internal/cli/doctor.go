@@ -36,7 +36,7 @@ the checklist for production. Read its warnings, as they leave the exit code at 
 			}
 			defer connect.Discard(clients...)
 			ctx := a.catchSignals(cmd.Context())
-			defer a.signals.close()
+			defer a.signals.Close()
 			return failure(x.Run(ctx, a.Printer, a.prefix, clients, func(opts ...redislock.Option) (*redislock.LockManager, error) {
 				return a.manager(clients, append(opts, onlyLooks)...)
 			}))

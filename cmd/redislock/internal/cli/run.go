@@ -16,6 +16,7 @@ import (
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
+	"github.com/redislock/redislock/cmd/redislock/internal/supervise"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -57,7 +58,7 @@ const replicasHelp = "take a lock only once this many replicas have confirmed it
 var flockNames = map[string]string{"nonblock": "try", "nonblocking": "try", "nb": "try", "timeout": "wait"}
 
 func (a *app) runCommand() *cobra.Command {
-	j, c := &keyedJob{job: job{spares: os.Getpid() != 1}}, &claim{} // nothing outlives process 1
+	j, c := &keyedJob{Job: supervise.Job{Spares: os.Getpid() != 1}}, &claim{} // nothing outlives process 1
 	cmd := &cobra.Command{
 		Use:   "run KEY [flags] -- COMMAND [ARGUMENT]...",
 		Short: "Run a command while the lock is held",
@@ -95,7 +96,7 @@ A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 				if err != nil {
 					return c.notAcquired(ctx, m, j.key, a.server.Replicas, err)
 				}
-				return release(lock, j.run(lock), a)
+				return release(lock, j.Run(lock), a)
 			})
 		},
 	}
@@ -185,22 +186,22 @@ func (c *claim) ask(ctx context.Context, m *redislock.LockManager, j *keyedJob, 
 	}
 	switch {
 	case c.permits > 0 && c.try:
-		return m.Semaphore(j.key, c.permits).TryAcquire(ctx, 1, j.ttl, opts...)
+		return m.Semaphore(j.key, c.permits).TryAcquire(ctx, 1, j.TTL, opts...)
 	case c.permits > 0:
-		return m.Semaphore(j.key, c.permits).Acquire(ctx, 1, j.ttl, opts...)
+		return m.Semaphore(j.key, c.permits).Acquire(ctx, 1, j.TTL, opts...)
 	case c.shared && c.try:
-		return m.TryRLock(ctx, j.key, j.ttl, opts...)
+		return m.TryRLock(ctx, j.key, j.TTL, opts...)
 	case c.shared:
-		lock := m.RLock(ctx, j.key, j.ttl, opts...)
+		lock := m.RLock(ctx, j.key, j.TTL, opts...)
 		err := lock.Wait().Err
 		if err != nil {
 			_ = lock.Unlock() // it may have been granted, and lost
 		}
 		return lock, err
 	case c.try:
-		return m.TryLock(ctx, j.key, j.ttl, opts...)
+		return m.TryLock(ctx, j.key, j.TTL, opts...)
 	}
-	return m.Acquire(ctx, j.key, j.ttl, opts...)
+	return m.Acquire(ctx, j.key, j.TTL, opts...)
 }
 
 func (a *app) leadCommand() *cobra.Command {
@@ -226,9 +227,9 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 				defer stop(nil)
 				for {
 					var outcome error
-					err := m.Lead(ctx, j.key, j.ttl, func(term context.Context) error {
-						outcome = j.run(redislock.FromContext(term))
-						if errors.Is(outcome, errTermOver) {
+					err := m.Lead(ctx, j.key, j.TTL, func(term context.Context) error {
+						outcome = j.Run(redislock.FromContext(term))
+						if errors.Is(outcome, supervise.ErrTermOver) {
 							a.Warn(outcome) // the library logs nothing if the lease was only about to end
 						} else {
 							stop(outcome) // do not run it again, even if the lock turns out to have been lost
@@ -238,7 +239,7 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 					if err != nil {
 						return err
 					}
-					if !errors.Is(outcome, errTermOver) {
+					if !errors.Is(outcome, supervise.ErrTermOver) {
 						return outcome
 					}
 					// The command was terminated because the lease was about to expire or the lock was asked for.
@@ -293,7 +294,7 @@ func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(
 		return err
 	}
 	// The library refuses this too, but by then its manager may have begun a pause in Redis.
-	if longest := max(j.ttl, c.minHold); j.maxTTL > 0 && j.maxTTL < longest {
+	if longest := max(j.TTL, c.minHold); j.maxTTL > 0 && j.maxTTL < longest {
 		return exit.Usagef("--restart-guard must be at least as long as --ttl and --min-hold: use %v or more", longest)
 	}
 	a.warnOfStrayCharacters(j.key)
@@ -307,11 +308,11 @@ func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(
 		return err
 	}
 	defer closeAll()
-	ctx, signals, err := j.begin(parent, a.Printer)
+	ctx, signals, err := j.Begin(parent, a.Printer)
 	if err != nil {
 		return err
 	}
-	defer j.end()
+	defer j.End()
 	a.signals = signals
 
 	began, limit := time.Now(), connect.ProbeWithin
@@ -335,7 +336,7 @@ func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(
 
 // release releases the lock after the command has ended with the given outcome, and returns the combined result.
 func release(lock *redislock.Lock, outcome error, a *app) error {
-	over, limit := errors.Is(outcome, errTermOver), releaseWithin
+	over, limit := errors.Is(outcome, supervise.ErrTermOver), releaseWithin
 	if over && !errors.Is(outcome, redislock.ErrBroken) { // after a break, the release ends the grace period
 		limit = 100 * time.Millisecond // the lease is about to expire anyway
 	}

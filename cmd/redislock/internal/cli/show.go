@@ -223,7 +223,7 @@ func (a *app) looking(parent context.Context, look func(context.Context, *redisl
 	}
 	defer closeAll()
 	ctx := a.catchSignals(parent)
-	defer a.signals.close()
+	defer a.signals.Close()
 	if err := a.server.Probe(ctx, connect.ProbeWithin, a.Warn); err != nil {
 		return failure(err)
 	}

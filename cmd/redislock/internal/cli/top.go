@@ -16,6 +16,7 @@ import (
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/terminal"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/redislock/redislock/ui/survey"
 	"github.com/spf13/cobra"
@@ -89,7 +90,7 @@ func (a *app) top(ctx context.Context, m *redislock.LockManager, pattern string,
 		fmt.Fprint(a.Out, "\x1b[?1049h\x1b[?25l\x1b[?7l")
 		defer fmt.Fprint(a.Out, "\x1b[?7h\x1b[?25h\x1b[?1049l")
 		var restore func()
-		ctx, restore = untilQ(ctx)
+		ctx, restore = terminal.UntilQ(ctx)
 		defer restore()
 	}
 	var s survey.Survey

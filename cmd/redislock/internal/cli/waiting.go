@@ -12,6 +12,7 @@ import (
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
+	"github.com/redislock/redislock/cmd/redislock/internal/supervise"
 )
 
 // A waiting finds out whom a job waits for. It tells a person at a terminal, and ends a wait for an outer redislock,
@@ -65,7 +66,7 @@ func (w *waiting) follow(parent context.Context, m *redislock.LockManager) (cont
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		for w.app.ErrOut.IsTerminal() || os.Getenv(runsVariable) != "" {
+		for w.app.ErrOut.IsTerminal() || os.Getenv(supervise.RunsVariable) != "" {
 			select {
 			case <-ctx.Done():
 				return
@@ -96,7 +97,7 @@ func (w *waiting) look(ctx context.Context, m *redislock.LockManager) error {
 			return nil
 		}
 		for _, p := range info.Holders {
-			if isOuter(p) && !(w.permits && p.Mode == redislock.Permits && info.Limit > 1) {
+			if supervise.IsOuter(p) && !(w.permits && p.Mode == redislock.Permits && info.Limit > 1) {
 				return &exit.Error{Code: exit.NotAcquired, Err: fmt.Errorf(
 					"%s is held by the redislock (pid %d) that started this one, which would wait for ever: take the lock only once", output.Quoted(info.Key), p.PID)}
 			}

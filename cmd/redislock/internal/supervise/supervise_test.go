@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"bytes"
@@ -22,11 +22,11 @@ import (
 func TestHolderWithThePIDOfAnOuterRunIsWaitedFor(t *testing.T) {
 	host, err := os.Hostname()
 	require.NoError(t, err)
-	t.Setenv(runsVariable, "7-OUTERMOST 1-OUTER")
+	t.Setenv(RunsVariable, "7-OUTERMOST 1-OUTER")
 	for run, want := range map[string]bool{"1-OUTER": true, "1-NEIGHBOR": false} {
-		require.Equal(t, want, isOuter(redislock.Party{Host: host, PID: 1, Note: map[string]string{"by": "redislock run", "run": run}}), run)
+		require.Equal(t, want, IsOuter(redislock.Party{Host: host, PID: 1, Note: map[string]string{"by": "redislock run", "run": run}}), run)
 	}
-	require.False(t, isOuter(redislock.Party{Host: host, PID: 1}), "it is a service")
+	require.False(t, IsOuter(redislock.Party{Host: host, PID: 1}), "it is a service")
 }
 
 // inTime fails unless one of a few attempts is in time. A fault makes each of them late; a busy machine does not.
@@ -187,7 +187,7 @@ func TestASignalReachesACommandThatIsStopped(t *testing.T) {
 func TestACommandIsNotTakenFromARelativeOrMissingPATH(t *testing.T) {
 	s, _, _ := clitest.Serve(t)
 	dir := t.TempDir()
-	require.NoError(t, os.Symlink(shell, filepath.Join(dir, "sh")))
+	require.NoError(t, os.Symlink(Shell, filepath.Join(dir, "sh")))
 	for setup, code := range map[string]int{`export PATH="$0"`: 0, "export PATH=.": exit.CannotRun, "unset PATH": exit.NotFound} {
 		s.Script(t, `cd "$0"; `+setup+`; exec $REDISLOCK run key -- sh -c :`, dir).Output(code)
 	}

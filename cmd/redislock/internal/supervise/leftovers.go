@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"errors"
@@ -35,13 +35,13 @@ const (
 )
 
 // patience returns how long the leftovers may take in all. A stop must end before a service manager kills this process.
-func (j *job) patience(g *group) time.Duration {
-	limit := j.finish
+func (j *Job) patience(g *group) time.Duration {
+	limit := j.Finish
 	switch stopped := g.stopSignal.Load() != 0; {
 	case g.hasExited() && !g.succeeded(), stopped && !g.singleChild:
 		limit = min(limit, briefWait)
 	case stopped: // the signal was kept from them, so that they can use the time that a stop takes
-		limit = j.grace
+		limit = j.Grace
 	}
 	return max(limit, shortestWait)
 }
@@ -58,7 +58,7 @@ func (g *group) failed() bool {
 // If only detached processes outlast a success of run, they are spared: nothing tells a daemon from work, and neither may
 // be destroyed. It is all or none, because ending a daemon's reader or writer alone would lose output unnoticed. A job that
 // fails leaves nothing, as it may be repeated at once.
-func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost bool, cutShort *exit.Error) {
+func (j *Job) awaitLeftovers(lock *redislock.Lock, g *group) (lost bool, cutShort *exit.Error) {
 	// The relay would count as a leftover. Without it, Ctrl-C reaches this process only in the foreground.
 	g.console.dismiss(true)
 	if !g.isEmpty() {
@@ -95,13 +95,13 @@ func (j *job) awaitLeftovers(lock *redislock.Lock, g *group) (lost bool, cutShor
 				j.warn(unfinished(endTimers(left), late, nil))
 				timersEnded = time.Now()
 				continue
-			case j.spares && len(left) > 0 && !hasStep(left):
+			case j.Spares && len(left) > 0 && !hasStep(left):
 				g.spared = true
 				return false, &exit.Error{Err: fmt.Errorf("left running %s, without the lock: %s. If that is work, "+
 					"make the command wait for it, or give it a longer --leftover-wait", late, namesOf(left))}
 			}
 			return false, unfinished(left, late, &exit.Error{Code: exit.Unfinished})
-		case time.Until(lock.ValidUntil()) <= j.grace+j.grace/2:
+		case time.Until(lock.ValidUntil()) <= j.Grace+j.Grace/2:
 			// A renewal is overdue. Any later, SIGKILL would race with the end of the lease, and so would the release.
 			return false, unfinished(left, atLoss, &exit.Error{Code: exit.Lost})
 		case !explained && len(left) > 0 && time.Since(began) >= explainAfter:

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"errors"
@@ -40,7 +40,7 @@ func gate(path string, argv []string) {
 	var number syscall.Errno
 	errors.As(syscall.Exec(path, argv, os.Environ()), &number)
 	if number == syscall.ENOEXEC { // a file without #! is a shell script, as for execvp(3)
-		_ = syscall.Exec(shell, append([]string{"sh", "--", path}, argv[1:]...), os.Environ())
+		_ = syscall.Exec(Shell, append([]string{"sh", "--", path}, argv[1:]...), os.Environ())
 	}
 	_, _ = told.Write([]byte{byte(number)})
 	os.Exit(exit.CannotRun)

@@ -1,7 +1,7 @@
 //go:build darwin || dragonfly || freebsd || netbsd || openbsd
 
-package cli
+package terminal
 
 import "golang.org/x/sys/unix"
 
-const getTermios, setTermios = unix.TIOCGETA, unix.TIOCSETA
+const GetTermios, SetTermios = unix.TIOCGETA, unix.TIOCSETA

@@ -1,7 +1,7 @@
 //go:build unix && !(darwin || dragonfly || freebsd || netbsd || openbsd)
 
-package cli
+package terminal
 
 import "golang.org/x/sys/unix"
 
-const getTermios, setTermios = unix.TCGETS, unix.TCSETS
+const GetTermios, SetTermios = unix.TCGETS, unix.TCSETS

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"context"
@@ -25,10 +25,10 @@ var withCommand = []syscall.Signal{
 	syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGWINCH, syscall.SIGCHLD, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU,
 }
 
-// A switchboard forwards signals to the running command. While no command runs, a signal ends the wait for the lock.
+// A Switchboard forwards signals to the running command. While no command runs, a signal ends the wait for the lock.
 //
 // Invariant: a termination signal either reaches the command or prevents it from starting.
-type switchboard struct {
+type Switchboard struct {
 	stop     context.CancelCauseFunc
 	incoming chan os.Signal
 	done     chan struct{} // closed when its goroutine has ended
@@ -38,7 +38,7 @@ type switchboard struct {
 	group *group // the running command
 	asked error  // an exit, once somebody has asked this process to end
 
-	// stoppedBy has the signals that were received and that systemd counts as a clean stop. It is complete after close.
+	// stoppedBy has the signals that were received and that systemd counts as a clean stop. It is complete after Close.
 	stoppedBy map[syscall.Signal]bool
 }
 
@@ -48,11 +48,11 @@ var caught = struct {
 	by map[syscall.Signal]chan os.Signal
 }{by: make(map[syscall.Signal]chan os.Signal)}
 
-// openSwitchboard returns a context that ends, with an exit as its cause, when the process is
+// OpenSwitchboard returns a context that ends, with an exit as its cause, when the process is
 // asked to end while no command runs.
-func openSwitchboard(parent context.Context, p *output.Printer, more ...syscall.Signal) (context.Context, *switchboard) {
+func OpenSwitchboard(parent context.Context, p *output.Printer, more ...syscall.Signal) (context.Context, *Switchboard) {
 	ctx, stop := context.WithCancelCause(parent)
-	s := &switchboard{
+	s := &Switchboard{
 		stop: stop, incoming: make(chan os.Signal, 64), done: make(chan struct{}),
 		printer: p, stoppedBy: make(map[syscall.Signal]bool),
 	}
@@ -70,16 +70,16 @@ func openSwitchboard(parent context.Context, p *output.Printer, more ...syscall.
 	return ctx, s
 }
 
-// serve delivers signals until close is called, which waits for it.
-func (s *switchboard) serve() {
+// serve delivers signals until Close is called, which waits for it.
+func (s *Switchboard) serve() {
 	defer close(s.done)
 	for sig := range s.incoming {
 		s.deliver(sig.(syscall.Signal))
 	}
 }
 
-// close stops catching signals. Only then does it wait for unwritten warnings, so that a signal can end that wait.
-func (s *switchboard) close() {
+// Close stops catching signals. Only then does it wait for unwritten warnings, so that a signal can end that wait.
+func (s *Switchboard) Close() {
 	caught.Lock()
 	if caught.by[syscall.SIGTTOU] != nil {
 		signal.Ignore(syscall.SIGTTOU) // see deliver
@@ -93,10 +93,10 @@ func (s *switchboard) close() {
 	s.printer.Flush()
 }
 
-// wasStoppedBy reports whether this process has received sig, and is to die of it. s may be nil.
-func (s *switchboard) wasStoppedBy(sig syscall.Signal) bool { return s != nil && s.stoppedBy[sig] }
+// WasStoppedBy reports whether this process has received sig, and is to die of it. s may be nil.
+func (s *Switchboard) WasStoppedBy(sig syscall.Signal) bool { return s != nil && s.stoppedBy[sig] }
 
-func (s *switchboard) deliver(sig syscall.Signal) {
+func (s *Switchboard) deliver(sig syscall.Signal) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	g := s.group
@@ -152,13 +152,13 @@ func (g *group) forward(sig syscall.Signal) {
 	}
 }
 
-func (s *switchboard) ask(sig syscall.Signal) {
+func (s *Switchboard) ask(sig syscall.Signal) {
 	if s.asked == nil {
 		s.asked = &exit.Error{Code: exit.Signal + int(sig), Err: fmt.Errorf("ended by signal: %s", sig), Signal: sig, Usual: true}
 	}
 }
 
-func (s *switchboard) wasAsked() bool {
+func (s *Switchboard) wasAsked() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.asked != nil
@@ -166,7 +166,7 @@ func (s *switchboard) wasAsked() bool {
 
 // connect starts a command that gets the signals from now on, unless the process has been asked
 // to end.
-func (s *switchboard) connect(start func() (*group, error)) (*group, error) {
+func (s *Switchboard) connect(start func() (*group, error)) (*group, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.asked != nil {
@@ -180,7 +180,7 @@ func (s *switchboard) connect(start func() (*group, error)) (*group, error) {
 }
 
 // disconnect is called when the command has ended.
-func (s *switchboard) disconnect() {
+func (s *Switchboard) disconnect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.group = nil
@@ -203,8 +203,8 @@ func ignoring(sig syscall.Signal, do func()) {
 // signalOwnGroup sends a signal to the other processes of this process's group.
 func signalOwnGroup(sig syscall.Signal) { ignoring(sig, func() { _ = kill(0, sig) }) }
 
-// endProcess ends this process as e says.
-func endProcess(e *exit.Error) {
+// EndProcess ends this process as e says.
+func EndProcess(e *exit.Error) {
 	if e.Dies || e.Signal == syscall.SIGINT && hasTerminal() {
 		dieOf(e.Signal)
 	}
@@ -225,5 +225,5 @@ func dieOf(sig syscall.Signal) {
 	// Go has no call that restores a signal's default action once it has been ignored, but exec does so for one that
 	// is caught.
 	signal.Notify(make(chan os.Signal, 1), sig)
-	_ = syscall.Exec(shell, []string{"sh", "-c", fmt.Sprintf("kill -%d $$; exit %d", sig, exit.Signal+int(sig))}, nil)
+	_ = syscall.Exec(Shell, []string{"sh", "-c", fmt.Sprintf("kill -%d $$; exit %d", sig, exit.Signal+int(sig))}, nil)
 }

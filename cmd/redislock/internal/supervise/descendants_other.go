@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package cli
+package supervise
 
 import (
 	"context"
@@ -26,7 +26,7 @@ func (*descendants) close() {}
 
 func (*descendants) disown() {}
 
-func (*job) reapOrphans(context.Context) {}
+func (*Job) reapOrphans(context.Context) {}
 
 func renameGuard() {}
 

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"bufio"
@@ -21,9 +21,9 @@ import (
 // guardName is the name under which this program runs a second time, as the guard. The README calls it the watchdog.
 const guardName = "redislock-guard"
 
-// runsVariable lists, in a command's environment, the runs of redislock that the command is inside of. A run is a
+// RunsVariable lists, in a command's environment, the runs of redislock that the command is inside of. A run is a
 // process ID, a hyphen and a random text.
-const runsVariable = "REDISLOCK_RUNS"
+const RunsVariable = "REDISLOCK_RUNS"
 
 // An order tells the guard which command to kill, and when. Group 0 means none.
 type order struct {
@@ -74,7 +74,7 @@ func guard(in io.Reader) {
 type watchman struct {
 	cmd  *exec.Cmd
 	tell *os.File // closes with this process, whatever ends it
-	run  string   // see runsVariable
+	run  string   // see RunsVariable
 }
 
 func startWatchman() (*watchman, error) {
@@ -98,15 +98,15 @@ func startWatchman() (*watchman, error) {
 	return &watchman{cmd, tell, fmt.Sprintf("%d-%s", os.Getpid(), rand.Text())}, nil
 }
 
-// variable returns the runsVariable for a command.
+// variable returns the RunsVariable for a command.
 func (w *watchman) variable() string {
-	return runsVariable + "=" + strings.TrimSpace(os.Getenv(runsVariable)+" "+w.run)
+	return RunsVariable + "=" + strings.TrimSpace(os.Getenv(RunsVariable)+" "+w.run)
 }
 
-// isOuter reports whether this process was started, directly or not, by the redislock that holds a lock. Host and process
+// IsOuter reports whether this process was started, directly or not, by the redislock that holds a lock. Host and process
 // ID do not tell, as the containers of a pod may share both.
-func isOuter(holder redislock.Party) bool {
-	return slices.Contains(strings.Fields(os.Getenv(runsVariable)), holder.Note["run"])
+func IsOuter(holder redislock.Party) bool {
+	return slices.Contains(strings.Fields(os.Getenv(RunsVariable)), holder.Note["run"])
 }
 
 // watch tells the guard which process group to kill, and when, unless it is told otherwise before.

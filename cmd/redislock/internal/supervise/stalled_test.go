@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"bufio"
@@ -59,5 +59,5 @@ func TestAStalledLogHoldsUpNoNewTerm(t *testing.T) {
 	require.Equal(t, "leading", p.Line())
 	s.Output(t, 0, "break", "--yes", "key")
 	require.Equal(t, "leading", p.Line())
-	logs(errTermOver.Error())
+	logs(ErrTermOver.Error())
 }

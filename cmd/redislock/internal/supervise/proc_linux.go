@@ -1,4 +1,4 @@
-package cli
+package supervise
 
 import (
 	"bytes"
@@ -101,11 +101,11 @@ func readProc(id int) (proc, bool) {
 	return p, true
 }
 
-// hasRun reports whether the process was started with that run in its runsVariable.
+// hasRun reports whether the process was started with that run in its RunsVariable.
 func hasRun(id int, run string) bool {
 	environment, _ := os.ReadFile("/proc/" + strconv.Itoa(id) + "/environ")
 	for variable := range bytes.SplitSeq(environment, []byte{0}) {
-		if runs, ok := bytes.CutPrefix(variable, []byte(runsVariable+"=")); ok {
+		if runs, ok := bytes.CutPrefix(variable, []byte(RunsVariable+"=")); ok {
 			return slices.Contains(strings.Fields(string(runs)), run)
 		}
 	}

@@ -1,4 +1,4 @@
-package cli
+package supervise
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 
 // reapOrphans does the duty of process 1, if this is one, until ctx ends. The first process of a container inherits
 // what health checks and other visitors leave behind. Their zombies would use up the container's process IDs.
-func (j *job) reapOrphans(ctx context.Context) {
+func (j *Job) reapOrphans(ctx context.Context) {
 	for os.Getpid() == 1 {
 		select {
 		case <-ctx.Done():
@@ -26,7 +26,7 @@ func (j *job) reapOrphans(ctx context.Context) {
 
 // isCommand reports whether a process is the command, whose exit status its group waits for. A command that is being
 // started counts too.
-func (s *switchboard) isCommand(id int) bool {
+func (s *Switchboard) isCommand(id int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.group != nil && s.group.id == id

@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"os"
@@ -14,6 +14,7 @@ import (
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/cmd/redislock/internal/clitest"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
+	"github.com/redislock/redislock/cmd/redislock/internal/terminal"
 	"github.com/stretchr/testify/require"
 )
 
@@ -219,7 +220,7 @@ func TestTheWaitForLeftoversLeavesTimeToKillThemUnderTheLock(t *testing.T) {
 	defer m.Close()
 	lock, err := m.Acquire(t.Context(), "key", 80*time.Minute) // what an outage has left of the TTL
 	require.NoError(t, err)
-	j := &job{ttl: 3 * time.Hour, grace: time.Hour, finish: time.Hour}
+	j := &Job{TTL: 3 * time.Hour, Grace: time.Hour, Finish: time.Hour}
 	result := make(chan bool, 1)
 	go func() {
 		lost, cutShort := j.awaitLeftovers(lock, &group{id: syscall.Getpgrp(), family: unlisted{}, deadline: lock.ValidUntil()}) // never gone
@@ -256,7 +257,7 @@ func TestAStepThatTheGuardHasKilledIsNoSuccess(t *testing.T) {
 	require.NoError(t, cmd.Run())
 	g := &group{id: cmd.Process.Pid, family: unlisted{}, exited: make(chan struct{}), deadline: time.Now()}
 	close(g.exited)
-	_, cutShort := new(job).awaitLeftovers(lock, g)
+	_, cutShort := new(Job).awaitLeftovers(lock, g)
 	require.Equal(t, &exit.Error{Code: exit.Lost, Err: errUnwatched}, cutShort)
 }
 
@@ -267,7 +268,7 @@ func TestTheWaitForLeftoversOnATerminal(t *testing.T) {
 		term := clitest.OpenShell(t, s, "sh", "-c", run, "sh", script)
 		term.Says("left")
 		if interrupt {
-			clitest.Eventually(t, func() bool { return foreground(term.PTY) == term.Cmd.Process.Pid }, "it takes the terminal back")
+			clitest.Eventually(t, func() bool { return terminal.Foreground(term.PTY) == term.Cmd.Process.Pid }, "it takes the terminal back")
 			term.Types("\x03")
 			term.Says(errLeftovers.Error())
 			term.Says("code 130")
@@ -293,7 +294,7 @@ func TestCtrlCInTheWaitForLeftoversStopsTheCallingScript(t *testing.T) {
 		script := "$REDISLOCK " + command + ` --leftover-wait 1h key -c "$0"; echo next step`
 		term := clitest.OpenShell(t, s, "bash", "-c", script, leaving(":", unending))
 		term.Says("left")
-		clitest.Eventually(t, func() bool { return foreground(term.PTY) == term.Cmd.Process.Pid }, "it takes the terminal back")
+		clitest.Eventually(t, func() bool { return terminal.Foreground(term.PTY) == term.Cmd.Process.Pid }, "it takes the terminal back")
 		term.Types("\x03")
 		require.NotContains(t, term.Rest(), "next step", command)
 		require.True(t, clitest.Free(t, client, "key"))

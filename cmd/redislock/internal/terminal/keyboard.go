@@ -1,6 +1,7 @@
 //go:build unix
 
-package cli
+// Package terminal reads keys from the terminal, and has the requests for its modes, which differ between systems.
+package terminal
 
 import (
 	"context"
@@ -12,19 +13,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// untilQ returns a context that ends, with the exit code 0, when q is pressed, and a function that restores the
+// UntilQ returns a context that ends, with the exit code 0, when q is pressed, and a function that restores the
 // terminal. Ctrl-C keeps working. It does nothing unless standard input is the terminal and this job has it.
-func untilQ(parent context.Context) (context.Context, func()) {
+func UntilQ(parent context.Context) (context.Context, func()) {
 	in := int(os.Stdin.Fd())
-	before, err := unix.IoctlGetTermios(in, getTermios)
-	if err != nil || foreground(os.Stdin) != syscall.Getpgrp() {
+	before, err := unix.IoctlGetTermios(in, GetTermios)
+	if err != nil || Foreground(os.Stdin) != syscall.Getpgrp() {
 		return parent, func() {}
 	}
 	keys := *before
 	keys.Lflag &^= unix.ICANON | unix.ECHO
 	keys.Cc[unix.VMIN], keys.Cc[unix.VTIME] = 1, 0
 	signal.Ignore(syscall.SIGTSTP) // Ctrl-Z would leave the shell a terminal without echo or cursor
-	if unix.IoctlSetTermios(in, setTermios, &keys) != nil {
+	if unix.IoctlSetTermios(in, SetTermios, &keys) != nil {
 		return parent, func() {}
 	}
 	ctx, stop := context.WithCancelCause(parent)
@@ -41,12 +42,12 @@ func untilQ(parent context.Context) (context.Context, func()) {
 	}()
 	return ctx, func() {
 		stop(nil)
-		_ = unix.IoctlSetTermios(in, setTermios, before)
+		_ = unix.IoctlSetTermios(in, SetTermios, before)
 	}
 }
 
-// foreground returns the foreground process group of a terminal, or 0.
-func foreground(f *os.File) int {
+// Foreground returns the foreground process group of a terminal, or 0.
+func Foreground(f *os.File) int {
 	group, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)
 	if err != nil {
 		return 0

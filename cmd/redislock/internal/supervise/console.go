@@ -1,6 +1,6 @@
 //go:build unix
 
-package cli
+package supervise
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/redislock/redislock/cmd/redislock/internal/terminal"
 	"golang.org/x/sys/unix"
 )
 
@@ -82,7 +83,7 @@ func openConsole(program string, group int, warn func(error)) (*console, error) 
 		tty.Close()
 		return nil, err
 	}
-	if own := syscall.Getpgrp(); foreground(os.Stdin) == own && foreground(os.Stdout) == own {
+	if own := syscall.Getpgrp(); terminal.Foreground(os.Stdin) == own && terminal.Foreground(os.Stdout) == own {
 		c.lend()
 	}
 	go c.serve(reports)
@@ -160,7 +161,7 @@ func (c *console) reported(sig syscall.Signal) {
 			return
 		}
 		c.wanted = time.Now()
-		if now := foreground(c.tty); now != syscall.Getpgrp() && now != c.group {
+		if now := terminal.Foreground(c.tty); now != syscall.Getpgrp() && now != c.group {
 			signalOwnGroup(sig) // so that a shell, or an outer redislock, learns that this job needs the terminal
 		}
 	}
@@ -170,7 +171,7 @@ func (c *console) reported(sig syscall.Signal) {
 func (c *console) offer() (waits bool, since time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := foreground(c.tty); !c.wanted.IsZero() && (now == syscall.Getpgrp() || now == c.group) {
+	if now := terminal.Foreground(c.tty); !c.wanted.IsZero() && (now == syscall.Getpgrp() || now == c.group) {
 		c.lend()
 		c.wanted = time.Time{}
 		_ = kill(-c.group, syscall.SIGCONT)
@@ -179,7 +180,7 @@ func (c *console) offer() (waits bool, since time.Time) {
 }
 
 func (c *console) lend() {
-	if modes, err := unix.IoctlGetTermios(int(c.tty.Fd()), getTermios); err == nil && !c.lent {
+	if modes, err := unix.IoctlGetTermios(int(c.tty.Fd()), terminal.GetTermios); err == nil && !c.lent {
 		c.modes = modes
 	}
 	c.lent = true
@@ -208,7 +209,7 @@ func (c *console) commandHasIt() bool {
 	}
 	c.mu.Lock() // against close
 	defer c.mu.Unlock()
-	return foreground(c.tty) == c.group
+	return terminal.Foreground(c.tty) == c.group
 }
 
 // reclaim resumes this process's own group, which the kernel has stopped for using the terminal. It reports false if
@@ -220,7 +221,7 @@ func (c *console) reclaim() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	own := syscall.Getpgrp()
-	if now := foreground(c.tty); now != c.group && now != own {
+	if now := terminal.Foreground(c.tty); now != c.group && now != own {
 		return false
 	}
 	c.lent = false
@@ -253,13 +254,13 @@ func (c *console) restoreModes() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.modes != nil && c.stillLent() {
-		ignoring(syscall.SIGTTOU, func() { _ = unix.IoctlSetTermios(int(c.tty.Fd()), setTermios, c.modes) })
+		ignoring(syscall.SIGTTOU, func() { _ = unix.IoctlSetTermios(int(c.tty.Fd()), terminal.SetTermios, c.modes) })
 	}
 }
 
 // stillLent reports whether the command was given the foreground, and no living group has taken it since.
 func (c *console) stillLent() bool {
-	now := foreground(c.tty)
+	now := terminal.Foreground(c.tty)
 	return c.lent && (now == c.group || errors.Is(syscall.Kill(-now, 0), syscall.ESRCH))
 }
 

@@ -1,6 +1,9 @@
 //go:build unix
 
-package cli
+// Package supervise runs a job's processes, and ensures that none outlives the lock, except for those that leftovers.go
+// spares. group.go manages those processes, watchdog.go kills them if this process is killed, gate.go delays their start
+// until the watchdog runs, signals.go forwards signals to them, and console.go shares the terminal with them.
+package supervise
 
 import (
 	"bufio"
@@ -22,56 +25,56 @@ import (
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
 )
 
-// A job is a command that may run only while a lock is held.
-type job struct {
-	argv   []string
-	ttl    time.Duration
-	grace  time.Duration // time from SIGTERM to SIGKILL
-	finish time.Duration // time for what a successful command leaves behind to end by itself
+// A Job is a command that may run only while a lock is held.
+type Job struct {
+	Argv   []string
+	TTL    time.Duration
+	Grace  time.Duration // time from SIGTERM to SIGKILL
+	Finish time.Duration // time for what a successful command leaves behind to end by itself
 
-	singleChild bool // signals are forwarded to the command alone
-	spares      bool // what a successful command has detached is left running
+	SingleChild bool // signals are forwarded to the command alone
+	Spares      bool // what a successful command has detached is left running
 
-	signals *switchboard
+	signals *Switchboard
 	guard   *watchman
 	warn    func(error)
 	explain func(format string, args ...any) // prints only on a terminal
 }
 
-// lookUp fails if the command cannot be found.
-func (j *job) lookUp() error {
-	_, err := exec.LookPath(j.argv[0])
+// LookUp fails if the command cannot be found.
+func (j *Job) LookUp() error {
+	_, err := exec.LookPath(j.Argv[0])
 	if failed, ok := errors.AsType[*exec.Error](err); ok && errors.Is(err, exec.ErrNotFound) && strings.Contains(failed.Name, " ") {
 		return &exit.Error{Code: exit.NotFound, Err: errors.New("the command was not found, and its name has a space: leave out the quotes, or use -c")}
 	}
 	return notStarted(err)
 }
 
-// begin starts the guard, and opens a switchboard, whose context it returns. Unless it fails, the caller must call end.
-func (j *job) begin(parent context.Context, p *output.Printer) (ctx context.Context, signals *switchboard, err error) {
+// Begin starts the guard, and opens a switchboard, whose context it returns. Unless it fails, the caller must call End.
+func (j *Job) Begin(parent context.Context, p *output.Printer) (ctx context.Context, signals *Switchboard, err error) {
 	if j.guard, err = startWatchman(); err != nil {
 		return nil, nil, &exit.Error{Code: exit.CannotRun, Err: fmt.Errorf("cannot start the guard: %w", err)}
 	}
 	// A log that has lost its reader must neither end the process nor change its exit code, so SIGPIPE is caught until
 	// the process ends.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
-	ctx, j.signals = openSwitchboard(parent, p, withCommand...)
+	ctx, j.signals = OpenSwitchboard(parent, p, withCommand...)
 	j.warn, j.explain = p.Warn, p.Explain
 	go j.reapOrphans(ctx)
 	return ctx, j.signals, nil
 }
 
-// end closes the switchboard, and stops the guard.
-func (j *job) end() {
-	j.signals.close()
+// End closes the switchboard, and stops the guard.
+func (j *Job) End() {
+	j.signals.Close()
 	j.guard.stop()
 }
 
-// runID returns the name of this run in runsVariable. The job must have begun.
-func (j *job) runID() string { return j.guard.run }
+// RunID returns the name of this run in RunsVariable. The job must have begun.
+func (j *Job) RunID() string { return j.guard.run }
 
-// runHelper reports whether this process was started as one of a job's helpers, and if so does that work first.
-func runHelper() bool {
+// RunHelper reports whether this process was started as one of a job's helpers, and if so does that work first.
+func RunHelper() bool {
 	switch os.Args[0] {
 	case guardName:
 		guard(os.Stdin)
@@ -85,8 +88,8 @@ func runHelper() bool {
 	return true
 }
 
-// shell runs the text of -c, and scripts without #!.
-const shell = "/bin/sh"
+// Shell runs the text of -c, and scripts without #!.
+const Shell = "/bin/sh"
 
 // notStarted gives the reason why a command cannot start its exit code.
 func notStarted(err error) error {
@@ -119,28 +122,28 @@ func missingInterpreter(path string, err error) error {
 	return fmt.Errorf("%w: the interpreter in the script's #! line is missing", err)
 }
 
-// errTermOver means that the command was terminated because the lock was lost, or about to be lost.
-var errTermOver = errors.New("the command was terminated")
+// ErrTermOver means that the command was terminated because the lock was lost, or about to be lost.
+var ErrTermOver = errors.New("the command was terminated")
 
-// run runs the command while the lock is held, and returns an exit with its code, or
-// errTermOver.
+// Run runs the command while the lock is held, and returns an exit with its code, or
+// ErrTermOver.
 //
 // Invariant: when the lease expires by this process's clock, none of the command's processes is left but spared daemons,
 // because the lock may have a new holder from then on. They are therefore told to exit one grace period earlier, even though
 // a renewal might still succeed. If the key was taken away early, the grace period starts when this process learns of that.
-func (j *job) run(lock *redislock.Lock) error {
+func (j *Job) Run(lock *redislock.Lock) error {
 	deadline := lock.ValidUntil()
 	g, err := j.signals.connect(func() (*group, error) {
 		env := []string{"REDISLOCK_KEY=" + lock.Key(), "REDISLOCK_TOKEN=" + strconv.FormatInt(lock.Token(), 10), j.guard.variable()}
-		g, err := startGroup(j.argv, env, j.guard, deadline, j.warn)
+		g, err := startGroup(j.Argv, env, j.guard, deadline, j.warn)
 		if err != nil {
 			return nil, notStarted(err)
 		}
-		g.singleChild = j.singleChild
+		g.singleChild = j.SingleChild
 		return g, nil
 	})
 	if err != nil && !j.signals.wasAsked() && !time.Now().Before(deadline) {
-		return fmt.Errorf("%w: the lease on %s ran out while it was starting", errTermOver, output.Quoted(lock.Key()))
+		return fmt.Errorf("%w: the lease on %s ran out while it was starting", ErrTermOver, output.Quoted(lock.Key()))
 	}
 	if err != nil {
 		return err
@@ -155,7 +158,7 @@ func (j *job) run(lock *redislock.Lock) error {
 	case g.failed():
 		lostLater, _ = j.awaitLeftovers(lock, g) // a logger has yet to write why; the exit code stays the command's
 	}
-	grace := j.grace
+	grace := j.Grace
 	if lost || lostLater {
 		grace = max(0, min(grace, time.Until(lock.ValidUntil()))) // none, if this process was stopped for long
 	}
@@ -181,20 +184,20 @@ func (j *job) run(lock *redislock.Lock) error {
 	case ended != nil:
 		return &exit.Error{Code: exit.Lost, Err: ended} // starting a second copy alongside it would be even worse
 	case cause != nil:
-		return fmt.Errorf("%w: %s: %w", errTermOver, output.Quoted(lock.Key()), exit.ReasonOf(cause))
+		return fmt.Errorf("%w: %s: %w", ErrTermOver, output.Quoted(lock.Key()), exit.ReasonOf(cause))
 	}
-	return fmt.Errorf("%w: the lease on %s could not be renewed in time", errTermOver, output.Quoted(lock.Key()))
+	return fmt.Errorf("%w: the lease on %s could not be renewed in time", ErrTermOver, output.Quoted(lock.Key()))
 }
 
 // await waits until the command has exited or must be terminated, and reports whether the lock is the reason.
-func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
+func (j *Job) await(lock *redislock.Lock, g *group) (lost bool) {
 	for {
 		select {
 		case <-g.exited:
 			return g.outcome().Signal == syscall.SIGKILL && !time.Now().Before(g.deadline) // by the guard
 		case <-lock.Done():
 			return true
-		case <-time.After(min(time.Until(lock.ValidUntil())-j.grace, j.ttl/12)):
+		case <-time.After(min(time.Until(lock.ValidUntil())-j.Grace, j.TTL/12)):
 		}
 		if !j.followLease(lock, g) {
 			return true
@@ -203,9 +206,9 @@ func (j *job) await(lock *redislock.Lock, g *group) (lost bool) {
 }
 
 // followLease keeps the guard's deadline in step with the lease. It reports false once the processes must be terminated.
-func (j *job) followLease(lock *redislock.Lock, g *group) bool {
+func (j *Job) followLease(lock *redislock.Lock, g *group) bool {
 	until := lock.ValidUntil()
-	if time.Until(until) <= j.grace || !time.Now().Before(g.deadline) {
+	if time.Until(until) <= j.Grace || !time.Now().Before(g.deadline) {
 		return false
 	}
 	if !until.Equal(g.deadline) {
