@@ -50,7 +50,7 @@ func TestReleasedFlags(t *testing.T) {
 		}
 		require.Equal(t, command, cmd.Name())
 		released := make(map[string]string)
-		for _, each := range strings.Fields(common + flags) {
+		for each := range strings.FieldsSeq(common + flags) {
 			names, rest, _ := strings.Cut(each, ":")
 			released[names] = rest
 		}
@@ -94,7 +94,7 @@ func hasFields(t *testing.T, line, fields string) {
 	t.Helper()
 	var whole any
 	require.NoError(t, json.Unmarshal([]byte(line), &whole), line)
-	for _, want := range strings.Fields(fields) {
+	for want := range strings.FieldsSeq(fields) {
 		path, kind, _ := strings.Cut(want, ":")
 		value := whole
 		for name := range strings.SplitSeq(path, ".") {

@@ -58,7 +58,7 @@ const replicasHelp = "take a lock only once this many replicas have confirmed it
 var flockNames = map[string]string{"nonblock": "try", "nonblocking": "try", "nb": "try", "timeout": "wait"}
 
 func (a *app) runCommand() *cobra.Command {
-	j, c := &keyedJob{Job: supervise.Job{Spares: os.Getpid() != 1}}, &claim{} // nothing outlives process 1
+	j, c := &keyedJob{Spares: os.Getpid() != 1}, &claim{} // nothing outlives process 1
 	cmd := &cobra.Command{
 		Use:   "run KEY [flags] -- COMMAND [ARGUMENT]...",
 		Short: "Run a command while the lock is held",

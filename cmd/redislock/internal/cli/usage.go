@@ -128,10 +128,8 @@ var withSecret = regexp.MustCompile(`(?is)\b(rediss?|valkeys?|unix)://.*(@|passw
 // refuseURLs fails if an argument or the value of another flag than --url is a server's URL with a password. It would
 // end up in messages, or in Redis for all to see.
 func refuseURLs(cmd *cobra.Command, args []string) (err error) {
-	for _, arg := range args {
-		if withSecret.MatchString(arg) {
-			return connect.ErrURLAsArgument
-		}
+	if slices.ContainsFunc(args, withSecret.MatchString) {
+		return connect.ErrURLAsArgument
 	}
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if flag.Name != "url" && flag.Name != "command" && withSecret.MatchString(flag.Value.String()) {
