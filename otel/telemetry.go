@@ -3,6 +3,7 @@ package redislockotel
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -87,9 +88,7 @@ func (t *telemetry) now() (sum redislock.Stats) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	sum.Classes = make(map[string]redislock.Counts)
-	for class, counts := range t.past {
-		sum.Classes[class] = counts
-	}
+	maps.Copy(sum.Classes, t.past)
 	sum.EventsDropped = t.dropped
 	for m := range t.managers {
 		s := m.Stats()

@@ -116,8 +116,7 @@ func linksTo(awaited trace.SpanContext, e redislock.Event) (links []trace.Link) 
 		links = append(links, trace.Link{SpanContext: awaited})
 	}
 	notes := []map[string]string{e.HolderNote}
-	var held *redislock.HeldError
-	if errors.As(e.Err, &held) {
+	if held, ok := errors.AsType[*redislock.HeldError](e.Err); ok {
 		for _, p := range held.Info.Holders {
 			notes = append(notes, p.Note)
 		}
