@@ -25,6 +25,9 @@ const (
 	// behind for hours.
 	firstEntryTTL = 10 * time.Minute
 
+	// restoreInterval is how often a manager in use writes its entry again, as it cannot know that Redis still has it.
+	restoreInterval = time.Minute
+
 	// registerRetryDelay is the delay before a failed write of the manager's entry is retried.
 	registerRetryDelay = 10 * time.Second
 
@@ -47,6 +50,7 @@ type directory struct {
 	self      protocol.Identity
 	refreshAt time.Time // when to write this manager's entry next; zero: never written
 	expires   time.Time // when this manager's entry expires
+	writtenAt time.Time // when this manager's entry was last sent
 	cache     map[string]entry
 	lookups   map[string][]func() // callbacks that wait for an entry, by manager id
 }
@@ -80,6 +84,7 @@ func (ins *Inspector) Identity() protocol.Identity {
 func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 	dir := &ins.directory
 	if now.Before(dir.refreshAt) && !now.Add(ttl).After(dir.expires) {
+		ins.Restore(restoreInterval, now)
 		return
 	}
 	lifetime, refreshIn := entryTTL, refreshInterval
@@ -88,9 +93,23 @@ func (ins *Inspector) Register(ttl time.Duration, now time.Time) {
 	}
 	lifetime = max(lifetime, ttl+firstEntryTTL) // keeps a dead holder's name for as long as its key is taken
 	dir.refreshAt, dir.expires = now.Add(refreshIn), now.Add(lifetime)
+	ins.writeEntry(now)
+}
+
+// Restore writes the manager's entry again if its last write is older than maxAge: Redis may have lost the entry in a restart,
+// a flush or a failover. The entry's expiry stays as it is.
+func (ins *Inspector) Restore(maxAge time.Duration, now time.Time) {
+	if dir := &ins.directory; now.Sub(dir.writtenAt) > maxAge && dir.expires.Sub(now) >= time.Millisecond {
+		ins.writeEntry(now)
+	}
+}
+
+func (ins *Inspector) writeEntry(now time.Time) {
+	dir := &ins.directory
+	dir.writtenAt = now
 	for _, s := range ins.senders {
 		s.Send(&calls.Call{
-			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", lifetime.Milliseconds()},
+			Args: []any{"set", protocol.ManagerOf(ins.base.ID), ins.Identity().Encode(), "px", dir.expires.Sub(now).Milliseconds()},
 			Done: func(_ any, err error) {
 				if err != nil && !protocol.IsErrorReply(err) {
 					dir.refreshAt = now.Add(registerRetryDelay)

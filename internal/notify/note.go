@@ -62,6 +62,7 @@ func (nt *Notifier) OnHeld(l *lock.Lease, now time.Time) {
 			nt.describe(l, d.since, d.token, now)
 		}
 	case len(l.Options.Note) > 0:
+		nt.Inspector.Restore(describeDelay, now)
 		nt.describe(l, now, l.Token, now)
 	default:
 		nt.described.timer.Arm(describeDelay)
@@ -94,6 +95,7 @@ func (nt *Notifier) describeLongHolds() {
 		case now.Sub(l.HeldSince()) < describeDelay:
 			nt.described.timer.Arm(describeDelay / 2)
 		default:
+			nt.Inspector.Restore(now.Sub(l.HeldSince()), now) // the hold may be stuck, so its manager must have a name
 			nt.describe(l.InRedis(), l.HeldSince(), l.Token, now)
 		}
 	}
