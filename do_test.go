@@ -44,42 +44,39 @@ func forEachDo(t *testing.T, test func(t *testing.T, m *redislocktest.Manager, d
 	}
 }
 
-func TestErrNotReleasedMeansThatTheWorkIsDone(t *testing.T) {
+func TestDoReturnsItsFunctionsResultIfOnlyTheReleaseFails(t *testing.T) {
 	forEachDo(t, func(t *testing.T, m *redislocktest.Manager, do func(context.Context, work) error) {
 		recovers := func() { m.Up(); time.Sleep(2 * time.Minute) }
-		err := do(ctx, func(context.Context) error { m.Down(); return nil })
-		require.ErrorIs(t, err, redislock.ErrNotReleased)
-
-		err = do(ctx, func(context.Context) error { return nil })
-		require.Error(t, err)
-		require.NotErrorIs(t, err, redislock.ErrNotReleased, "the lock was not acquired")
+		require.NoError(t, do(ctx, func(context.Context) error { m.Down(); return nil }))
 		recovers()
 
 		failed := errors.New("failed")
-		err = do(ctx, func(context.Context) error { m.Down(); return failed })
-		require.ErrorIs(t, err, failed)
-		require.NotErrorIs(t, err, redislock.ErrNotReleased, "the function failed")
+		require.Same(t, failed, do(ctx, func(context.Context) error { m.Down(); return failed }))
 		recovers()
 
-		err = do(ctx, func(held context.Context) error {
-			err := m.Do(held, "inner", time.Hour, func(context.Context) error { m.Down(); <-held.Done(); return nil })
-			require.ErrorIs(t, err, redislock.ErrNotReleased)
-			return err
+		err := do(ctx, func(held context.Context) error {
+			return m.Do(held, "inner", time.Hour, func(context.Context) error { m.Down(); <-held.Done(); return nil })
 		})
 		require.ErrorIs(t, err, redislock.ErrLost)
 		require.NotErrorIs(t, err, redislock.ErrNotReleased, "the lock was lost")
-		recovers()
+	})
+}
 
+func TestErrNotReleasedMarksTheErrorOfAnUnlock(t *testing.T) {
+	forEachDo(t, func(t *testing.T, m *redislocktest.Manager, do func(context.Context, work) error) {
 		var inner error
-		err = do(ctx, func(held context.Context) error {
-			inner = m.Do(held, "another", time.Minute, func(context.Context) error { m.Down(); return nil })
+		err := do(ctx, func(held context.Context) error {
+			l, err := m.Acquire(held, "another", time.Minute)
+			require.NoError(t, err)
+			m.Down()
+			inner = l.Unlock()
 			m.Up()
-			return errors.Join(failed, inner)
+			return inner
 		})
 		require.ErrorIs(t, inner, redislock.ErrNotReleased)
-		require.NotErrorIs(t, err, redislock.ErrNotReleased, "only the inner function succeeded")
-		require.ErrorIs(t, err, failed)
 		require.ErrorIs(t, err, inner)
+		require.NotErrorIs(t, err, redislock.ErrNotReleased, "a program would take that for a success of the function")
+		require.NotErrorIs(t, err, redislock.ErrUnavailable, "the function has begun")
 	})
 }
 
@@ -90,8 +87,7 @@ func TestDoWaitsOneSecondForTheReleaseOnceItsContextHasEnded(t *testing.T) {
 			began := time.Now()
 			err := do(request, func(context.Context) error { time.Sleep(works); m.Slow(time.Hour); return nil })
 			cancel()
-			require.ErrorIs(t, err, redislock.ErrNotReleased)
-			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.NoError(t, err)
 			require.Equal(t, takes, time.Since(began))
 
 			m.Slow(0)

@@ -57,14 +57,10 @@ func ExampleWithReentry() {
 	defer manager.Close()
 
 	ship := func(ctx context.Context) error {
-		err := manager.Do(ctx, "order:7", 30*time.Second, func(ctx context.Context) error {
+		return manager.Do(ctx, "order:7", 30*time.Second, func(ctx context.Context) error {
 			fmt.Println("shipped")
 			return nil
 		}, redislock.WithReentry())
-		if errors.Is(err, redislock.ErrNotReleased) {
-			return nil // it is shipped
-		}
-		return err
 	}
 	err := manager.Do(context.Background(), "order:7", 30*time.Second, func(ctx context.Context) error {
 		fmt.Println("paid")

@@ -29,9 +29,10 @@ func (s *shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	ran, err := s.locks.TryDo(ctx, "order:42", 10*time.Second, s.work)
 	switch {
-	case errors.Is(err, redislock.ErrNotReleased): // the work is done
-	case err != nil:
+	case errors.Is(err, redislock.ErrUnavailable):
 		w.WriteHeader(http.StatusServiceUnavailable)
+	case err != nil:
+		w.WriteHeader(http.StatusInternalServerError)
 	case !ran:
 		w.WriteHeader(http.StatusConflict)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/redislock/redislock"
 )
@@ -12,6 +13,7 @@ import (
 
 // errOfAnotherCall is the cause with which contexts end, as those of an errgroup do. None of it is true of their calls.
 var errOfAnotherCall = errors.Join(
+	redislock.ErrUnavailable, &redislock.PauseError{},
 	redislock.ErrNotReleased, redislock.ErrNotAcquired, redislock.ErrNotHeld, redislock.ErrBroken, redislock.ErrReleased,
 	redislock.ErrReentrant, redislock.ErrClosed, redislock.ErrQueueFull, redislock.ErrLimit, redislock.ErrInvalidArgument,
 	&redislock.DeadlockError{}, &redislock.HeldError{Info: redislock.Info{Key: "another key"}},
@@ -45,8 +47,38 @@ func (a *actor) judgeFailure(ctx context.Context, c *claim, err error) {
 			if held := new(redislock.HeldError); errors.As(err, &held) && !m.wantedByAnother(c, held.Info.Key) {
 				m.story.violation("result: %s is told that %s is taken: %v", c, held.Info.Key, err)
 			}
+			m.checkVerdict(c, err)
 		})
 	})
+}
+
+// checkVerdict checks the branch that a call's error takes in the switch of the README.
+func (m *mix) checkVerdict(c *claim, err error) {
+	is := func(target error) bool { return errors.Is(err, target) }
+	_, held := errors.AsType[*redislock.HeldError](err)
+	_, paused := errors.AsType[*redislock.PauseError](err)
+	var wrong string
+	switch {
+	case is(redislock.ErrUnavailable) && held:
+		wrong = "that Redis is the trouble, and who has the key"
+	case is(redislock.ErrUnavailable) && !paused && m.calm(c.called, c.answered):
+		wrong = "that a healthy Redis is the trouble"
+	case paused && (!m.guarded || !is(redislock.ErrUnavailable)):
+		wrong = "of a pause that is none, or is no trouble"
+	case is(redislock.ErrUnavailable), is(redislock.ErrLost), is(redislock.ErrQueueFull):
+	case is(redislock.ErrNotAcquired) && !held && !isExplainedRefusal(err):
+		wrong = "that others have a key that was never found taken"
+	case !is(redislock.ErrNotAcquired) && held && is(context.DeadlineExceeded):
+		wrong = "nothing of the holder behind which its deadline has passed"
+	}
+	if wrong != "" {
+		m.story.violation("verdict: %s is told %s: %v", c, wrong, err)
+	}
+}
+
+// isExplainedRefusal reports whether an ErrNotAcquired without a HeldError has one of the other documented reasons.
+func isExplainedRefusal(err error) bool {
+	return slices.ContainsFunc([]string{"the key is crowded"}, func(reason string) bool { return strings.Contains(err.Error(), reason) })
 }
 
 // wantedByAnother reports whether key is one of a claim's, and something else may have taken it before the answer.
@@ -61,9 +93,9 @@ func (m *mix) wantedByAnother(c *claim, key string) bool {
 
 // judgeRun checks the error of a call whose function has returned nil.
 func (a *actor) judgeRun(c *claim, err error) {
-	lost, done := errors.Is(err, redislock.ErrLost), errors.Is(err, redislock.ErrNotReleased)
+	lost := errors.Is(err, redislock.ErrLost)
 	switch {
-	case err != nil && lost == done, errors.Is(err, redislock.ErrNotAcquired):
+	case err != nil && !lost, errors.Is(err, redislock.ErrUnavailable), errors.Is(err, redislock.ErrNotAcquired):
 		a.mix.violation("result: the function of %s has succeeded, and it is told: %v", c, err)
 	case errors.Is(c.lock.Err(), redislock.ErrLost) && !lost:
 		a.mix.violation("result: %s has lost its lock, and is told: %v", c, err)

@@ -83,6 +83,12 @@ var notPlayed = map[string]string{
 
 	"LockManager.SeesGuardPause": "only reads a field",
 	"LockManager.SeesWaiters":    "only reads fields",
+
+	"Error.As":                     "errors.As calls it",
+	"PauseError.Error":             prints,
+	"PauseError.RetryAfter":        "only reads a field",
+	"ReplicationError.Error":       prints,
+	"ReplicationError.Unconfirmed": "is constant",
 }
 
 const prints = "only makes text"

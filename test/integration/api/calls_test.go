@@ -308,8 +308,10 @@ func TestReleaseWaitsNoLongerThanItsContext(t *testing.T) {
 		defer cancelShort()
 		b.Server.SetError("BUSY Redis is busy running a script.")
 		began = time.Now()
-		harness.RequireError(t, l.Release(short), "release", "key",
+		err := l.Release(short)
+		harness.RequireError(t, err, "release", "key",
 			"context deadline exceeded: not confirmed yet: the manager keeps trying until the lease ends")
+		require.ErrorIs(t, err, redislock.ErrNotReleased)
 		require.Equal(t, time.Second, time.Since(began))
 		require.ErrorIs(t, l.Err(), redislock.ErrReleased)
 		b.Server.SetError("")

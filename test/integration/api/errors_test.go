@@ -116,7 +116,7 @@ func TestDoReturnsTheFunctionsError(t *testing.T) {
 		harness.RequireError(t, err, "do", "key", "ERR no such luck")
 		b.Server.SetError("")
 		err = do(func(*redislock.Lock) error { b.Server.SetError("ERR no such luck"); return failure })
-		harness.RequireError(t, err, "do", "key", "release failed: ERR no such luck; the function returned: failure")
+		require.Same(t, failure, err, "a failed release is only logged")
 		b.Server.SetError("")
 	})
 }

@@ -56,6 +56,12 @@ func freeze(b *harness.Bubble) (thaw func()) {
 	}
 }
 
+func requireOutage(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, redislock.ErrUnavailable)
+	require.NotErrorAs(t, err, new(*redislock.HeldError))
+}
+
 func TestSilentRedisIsNotCalledABusyKey(t *testing.T) {
 	for kind, call := range waitsForKey {
 		// A call for several keys is still trying them when the first wait ends, and is in line when the second does.
@@ -95,9 +101,8 @@ func TestSilentRedisIsNotCalledABusyKeyInAStreamOfCalls(t *testing.T) {
 				defer freeze(b)()
 			}
 		}
-		require.ErrorAs(t, calls[0].Wait().Err, new(*redislock.HeldError), "this call has found the key taken")
-		for _, l := range calls[1:] {
-			require.NotErrorAs(t, l.Wait().Err, new(*redislock.HeldError))
+		for _, l := range calls {
+			requireOutage(t, l.Wait().Err)
 		}
 	})
 }
@@ -130,7 +135,7 @@ func TestSilentQuorumIsNotCalledABusyKey(t *testing.T) {
 	})
 }
 
-func TestSilentRedisLeavesTheLastKnownState(t *testing.T) {
+func TestSilentRedisOutweighsTheLastKnownLease(t *testing.T) {
 	const wait = 6 * time.Second
 	for name, c := range map[string]struct {
 		lease      time.Duration
@@ -151,20 +156,20 @@ func TestSilentRedisLeavesTheLastKnownState(t *testing.T) {
 						defer cancel()
 						ctx, opts = limited, nil
 					}
-					require.ErrorAs(t, call(ctx, b.Manager, opts...), new(*redislock.HeldError))
+					requireOutage(t, call(ctx, b.Manager, opts...))
 				})
 			})
 		}
 	}
 }
 
-func TestCallThatFoundTheKeyTakenKeepsItsHeldError(t *testing.T) {
+func TestCallThatFoundTheKeyTakenReportsALaterOutage(t *testing.T) {
 	for kind, call := range waitsForKey {
 		t.Run(kind, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 				require.NoError(t, b.Client.Set(ctx, "key", "another program", knownLease).Err())
 				time.AfterFunc(time.Second, func() { b.Frozen.Store(true) })
-				require.ErrorAs(t, call(ctx, b.Manager, redislock.WithWaitTimeout(10*time.Second)), new(*redislock.HeldError))
+				requireOutage(t, call(ctx, b.Manager, redislock.WithWaitTimeout(10*time.Second)))
 			})
 		})
 	}

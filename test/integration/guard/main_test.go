@@ -3,6 +3,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -102,8 +103,10 @@ func requireGuardError(t *testing.T, err error) {
 // timeLeft returns what an error says about the end of the pause.
 func timeLeft(t *testing.T, err error) time.Duration {
 	t.Helper()
-	var pause interface{ RetryAfter() time.Duration }
-	require.ErrorAs(t, err, &pause)
+	require.ErrorIs(t, err, redislock.ErrUnavailable)
+	require.ErrorAs(t, err, new(interface{ RetryAfter() time.Duration }))
+	pause, found := errors.AsType[*redislock.PauseError](err)
+	require.True(t, found, err)
 	return pause.RetryAfter()
 }
 

@@ -10,14 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
 // This file tests which errors blame lagging replicas. WAIT is imitated.
 
 func isUnconfirmed(err error) bool {
-	var cause interface{ Unconfirmed() bool }
-	return errors.As(err, &cause) && cause.Unconfirmed()
+	cause, found := errors.AsType[*redislock.ReplicationError](err)
+	return found && cause.Unconfirmed() && errors.As(err, new(interface{ Unconfirmed() bool }))
 }
 
 // managerInLag returns a manager with the checklist's options, whose replica confirms nothing for a while from now on.
@@ -138,4 +139,15 @@ func TestBusyKeyIsNotBlamedOnAnEarlierLag(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A caller that sleeps for RetryAfter and then tries again would repeat its function.
+func TestPauseOfANestedCallIsNotThatOfTheOuterOne(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		inner := &redislock.Error{Op: "do", Key: "inner", Err: &errs.Pause{Message: "paused", Left: time.Second}}
+		require.ErrorAs(t, inner, new(*redislock.PauseError))
+		err := b.Manager.Do(ctx, "key", time.Minute, func(context.Context) error { return inner })
+		require.ErrorIs(t, err, inner)
+		require.NotErrorAs(t, err, new(*redislock.PauseError))
+	})
 }

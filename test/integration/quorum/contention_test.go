@@ -145,7 +145,8 @@ func triesRestartGuard(t *testing.T, longest time.Duration) bool {
 	}
 	require.ErrorContains(t, err, "0 of 3 nodes answered")
 	require.ErrorContains(t, err, "no vote before "+longest.String())
-	var pause interface{ RetryAfter() time.Duration }
+	require.ErrorIs(t, err, redislock.ErrUnavailable)
+	var pause *redislock.PauseError
 	require.ErrorAs(t, err, &pause)
 	require.Positive(t, pause.RetryAfter())
 	for _, c := range ns.Direct {

@@ -28,13 +28,9 @@ func transfer(ctx context.Context, m *redislock.LockManager, from, to string, mo
 }
 
 func credit(ctx context.Context, m *redislock.LockManager, account string, add func() error) error {
-	err := m.Do(ctx, account, 30*time.Second, func(context.Context) error {
+	return m.Do(ctx, account, 30*time.Second, func(context.Context) error {
 		return add()
 	}, redislock.WithReentry())
-	if errors.Is(err, redislock.ErrNotReleased) {
-		return nil // or an outer Do would report finished work as failed
-	}
-	return err
 }
 
 func importRows(ctx context.Context, m *redislock.LockManager, accounts []string, add func() error) error {
@@ -80,7 +76,7 @@ func TestFinishedImportIsNoFailureIfRedisGoesDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks := redislocktest.New(t)
 		err := importRows(t.Context(), locks.LockManager, []string{"anna"}, func() error { locks.Down(); return nil })
-		require.ErrorIs(t, err, redislock.ErrNotReleased)
+		require.NoError(t, err)
 	})
 }
 

@@ -156,7 +156,7 @@ func suiteHeldError(t *testing.T, on *site) {
 		return err
 	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
-	require.NotErrorIs(t, err, redislock.ErrNotAcquired)
+	require.ErrorIs(t, err, redislock.ErrNotAcquired)
 	require.Equal(t, 2, requireHeldBy(holder, "alice", err).Place)
 
 	attempts := 0

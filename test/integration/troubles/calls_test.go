@@ -204,7 +204,7 @@ func tryTaken(s *scene) {
 	s.strike()
 	s.acquires(tryBound+100*time.Millisecond, "TryLock", func() error {
 		_, err := s.own.TryLock(s.ctx, s.key, ttl)
-		if errors.Is(err, redislock.ErrNotAcquired) {
+		if verdictOf(err) == taken {
 			return nil
 		}
 		return fmt.Errorf("not ErrNotAcquired, but: %w", err)

@@ -79,7 +79,7 @@ func (s *scene) acquires(bound time.Duration, what string, call func() error) {
 // mayRefuse reports whether err is a refusal that a plain Do may also get.
 func (s *scene) mayRefuse(err error) bool {
 	allowed := s.trouble.refusesLocks != nil && s.trouble.refusesLocks(s.topology)
-	return allowed && err != nil && strings.Contains(err.Error(), s.trouble.name)
+	return allowed && errors.Is(err, redislock.ErrUnavailable) && strings.Contains(err.Error(), s.trouble.name)
 }
 
 // held waits for a lock that nothing keeps from its caller.

@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"go/types"
+	"maps"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -125,14 +126,14 @@ var sendNothing = strings.Fields(`
 	LockManager.Elector LockManager.Format LockManager.LogValue LockManager.Prefix LockManager.Semaphore LockManager.Session
 	LockManager.SeesGuardPause LockManager.SeesWaiters LockManager.Stats`)
 
-var plainValues = strings.Fields("Counts DeadlockError Error EventKind HeldError KeyspaceMode Mode ObserverFunc Result ScanError")
+var plainValues = strings.Fields("Counts DeadlockError Error EventKind HeldError KeyspaceMode Mode ObserverFunc PauseError ReplicationError Result ScanError")
 
 func TestTableHasEveryPublicCall(t *testing.T) {
 	listed := slices.Clone(sendNothing)
 	for _, c := range calls {
 		listed = append(listed, strings.Fields(c.covers)...)
 	}
-	public := publicCalls(t)
+	public := slices.Collect(maps.Keys(publicCalls(t)))
 	for _, name := range public {
 		assert.True(t, slices.Contains(listed, name), "%s needs a row in calls, or a place in sendNothing", name)
 	}
@@ -142,7 +143,8 @@ func TestTableHasEveryPublicCall(t *testing.T) {
 }
 
 // publicCalls returns the root package's exported functions and methods, without options and methods of plain values.
-func publicCalls(t *testing.T) (names []string) {
+func publicCalls(t *testing.T) map[string]*ast.FuncType {
+	calls := make(map[string]*ast.FuncType)
 	paths, err := filepath.Glob("../../../*.go")
 	require.NoError(t, err)
 	for _, path := range paths {
@@ -158,14 +160,14 @@ func publicCalls(t *testing.T) (names []string) {
 			}
 			if f.Recv == nil {
 				if !strings.HasSuffix(firstType(f.Type.Results), "Option") {
-					names = append(names, f.Name.Name)
+					calls[f.Name.Name] = f.Type
 				}
 			} else if receiver := firstType(f.Recv); token.IsExported(receiver) && !slices.Contains(plainValues, receiver) {
-				names = append(names, receiver+"."+f.Name.Name)
+				calls[receiver+"."+f.Name.Name] = f.Type
 			}
 		}
 	}
-	return names
+	return calls
 }
 
 func firstType(fields *ast.FieldList) string {
