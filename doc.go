@@ -9,13 +9,18 @@
 //	err = manager.Do(ctx, "order:42", 10*time.Second, func(ctx context.Context) error {
 //		return ship(ctx) // ctx ends if the lock is lost
 //	}, redislock.WithAutoRenew(time.Minute), redislock.WithWaitTimeout(time.Second))
+//	switch {
+//	case err == nil: // done
+//	case errors.Is(err, redislock.ErrUnavailable): // Redis is the trouble, and the function has not begun: 503
+//	case errors.Is(err, redislock.ErrNotAcquired): // others have the key: 409
+//	default: // the function has failed, the lock was lost, or the call is wrong: 500
+//	}
 //
 // When you serve requests, keep the wait short: see [crowded keys]. If you take one lock inside another, see
 // [WithDeadlockTimeout].
 //
-// If the turn does not come in time, the error matches [ErrNotAcquired], and the function has not run.
-// [ErrUnavailable] means that Redis is away, so try again later. If the function succeeds but Redis does not confirm the
-// release, the error matches [ErrNotReleased]. Do not repeat the work then. After [ErrLost], check whether the work was
+// The switch reads the error of every call that acquires. Keep its order, as an error can match both [ErrUnavailable] and
+// [ErrNotAcquired]. After [ErrLost], check whether the work was
 // done before you repeat it. The [worker] example is a whole program.
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
