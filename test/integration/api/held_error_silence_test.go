@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -200,9 +199,8 @@ func TestAnsweredLookupOutweighsAnEndedLease(t *testing.T) {
 	})
 }
 
-// A polling manager refuses a try for the sake of its own waiter, whatever Redis would say. Such a try was not left
-// unanswered, so it is no sign of a silent Redis.
-func TestTryBehindAnOwnWaiterKeepsItsHeldError(t *testing.T) {
+// A polling manager refuses a try for the sake of its own waiter, without a request. That waiter's polls show the outage.
+func TestTryBehindAnOwnWaiterReportsAnOutage(t *testing.T) {
 	for name, call := range map[string]func(*redislock.LockManager) error{
 		"TryLock": func(m *redislock.LockManager) error {
 			_, err := m.TryLock(ctx, "key", knownLease)
@@ -217,20 +215,15 @@ func TestTryBehindAnOwnWaiterKeepsItsHeldError(t *testing.T) {
 			harness.InBubbleOf(t, polling, func(t *testing.T, b *harness.Bubble) {
 				defer freezeBehindHolder(t, b, b.Another(t).Manager, knownLease)()
 				time.Sleep(2 * knownLease)
-				err := call(b.Manager)
-				require.ErrorIs(t, err, redislock.ErrNotAcquired)
-				require.ErrorAs(t, err, new(*redislock.HeldError))
+				requireOutage(t, call(b.Manager))
 			})
 		})
 	}
 }
 
-// Redis has named only the first holder. The lease that counts is that of the manager's own caller, who came next.
-func TestOwnCallersLeaseIsTheLastKnownOne(t *testing.T) {
-	for _, c := range []struct {
-		first, own time.Duration
-		isBusy     bool
-	}{{time.Hour, knownLease, false}, {knownLease, time.Hour, true}} {
+// Even if the manager's own caller still holds the key, no release could pass it on.
+func TestSilentRedisOutweighsAnOwnCallersLease(t *testing.T) {
+	for _, c := range []struct{ first, own time.Duration }{{time.Hour, knownLease}, {knownLease, time.Hour}} {
 		t.Run(c.own.String(), func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 				first := harness.Acquire(t, b.Another(t).Manager, "key", c.first)
@@ -241,8 +234,7 @@ func TestOwnCallersLeaseIsTheLastKnownOne(t *testing.T) {
 				require.NoError(t, own.Wait().Err)
 				defer freeze(b)()
 				time.Sleep(2 * knownLease)
-				err := waitsForKey["lock"](ctx, b.Manager, redislock.WithWaitTimeout(time.Second))
-				require.Equal(t, c.isBusy, errors.As(err, new(*redislock.HeldError)), err)
+				requireOutage(t, waitsForKey["lock"](ctx, b.Manager, redislock.WithWaitTimeout(time.Second)))
 			})
 		})
 	}

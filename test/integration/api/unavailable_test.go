@@ -79,7 +79,7 @@ func TestErrUnavailableDoesNotMatchOnceAFunctionHasRun(t *testing.T) {
 	for _, result := range []error{nil, errors.New("no such order")} {
 		harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 			defer b.Manager.Close() // which fails, too
-			requireUnavailable(t, false, b.Manager.Do(ctx, "key", time.Minute, func(context.Context) error {
+			require.Equal(t, result, b.Manager.Do(ctx, "key", time.Minute, func(context.Context) error {
 				takeDown(b)
 				return result
 			}))

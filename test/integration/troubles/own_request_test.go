@@ -73,7 +73,7 @@ func TestTryWithAChosenValueGetsPastASilentConnection(t *testing.T) {
 func TestManagerHasANameAfterRedisHasLostItsData(t *testing.T) {
 	for _, kind := range topologies {
 		for name, times := range map[string]struct{ idle, held time.Duration }{
-			"a stuck lock": {0, 2 * time.Second}, "a minute later": {61 * time.Second, 100 * time.Millisecond},
+			"a stuck lock": {0, 3 * time.Second}, "a minute later": {61 * time.Second, 100 * time.Millisecond},
 		} {
 			t.Run(fmt.Sprint(kind, "/", name), func(t *testing.T) {
 				eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
