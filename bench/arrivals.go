@@ -26,6 +26,7 @@ type load struct {
 	hold     time.Duration // or until the deadline
 	deadline time.Duration // of a request; 0: requestTimeout
 	maxWait  time.Duration // for its keys; 0: until the deadline
+	byDo     bool          // a doer gets the work as a function; only for one key, and without maxWait
 }
 
 // requestTimeout is the usual deadline of a request's context.
@@ -110,19 +111,34 @@ func (l load) serve(ctx context.Context, p peer, r *request, arrived time.Durati
 	maxWait := cmp.Or(l.maxWait, deadline)
 	ctx, cancel := context.WithTimeout(ctx, maxWait)
 	defer cancel()
-	release, err := acquire(ctx, p, r.keys)
-	r.wait, r.acquired = now()-arrived, err == nil
-	if err != nil {
-		if r.timedOut = r.wait >= maxWait || errors.Is(err, redislock.ErrNotAcquired); !r.timedOut {
-			r.err = fmt.Errorf("acquire: %w", err)
+	onAnswer := func(err error) (acquired bool) { // records the wait, and works if it has ended with the keys
+		r.wait, r.acquired = now()-arrived, err == nil
+		if err != nil {
+			if r.timedOut = r.wait >= maxWait || errors.Is(err, redislock.ErrNotAcquired); !r.timedOut {
+				r.err = fmt.Errorf("acquire: %w", err)
+			}
+		} else if r.wait < deadline {
+			r.work(l.hold, arrived+deadline)
 		}
-		return
+		return r.acquired
 	}
-	if r.wait < deadline {
-		r.work(l.hold, arrived+deadline)
-	}
-	if err := release(); err != nil {
-		r.err = fmt.Errorf("release: %w", err)
+	if d, ok := p.(doer); ok && l.byDo {
+		err := d.Do(ctx, r.keys[0], func() error {
+			if onAnswer(nil); !r.finished {
+				<-ctx.Done() // which ends a moment after the request's deadline, as it was made after the arrival
+				return ctx.Err()
+			}
+			return nil
+		})
+		if !r.acquired {
+			onAnswer(err)
+		} else if r.finished && err != nil {
+			r.err = fmt.Errorf("do: %w", err)
+		}
+	} else if release, err := acquire(ctx, p, r.keys); onAnswer(err) {
+		if err := release(); err != nil {
+			r.err = fmt.Errorf("release: %w", err)
+		}
 	}
 }
 

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"io"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/redislock/redislock"
 )
 
 func TestJobEndsWithItsDeadline(t *testing.T) {
@@ -19,6 +23,40 @@ func TestJobEndsWithItsDeadline(t *testing.T) {
 			require.Equal(t, finishes, r.finished, waited)
 			require.Equal(t, min(waited+l.hold, l.deadline), now()-arrived)
 		}
+	})
+}
+
+// A scriptedDoer refuses each call if it has a refusal, and otherwise records what the function returns.
+type scriptedDoer struct {
+	unguarded
+	refusal, result error
+}
+
+func (d *scriptedDoer) Do(_ context.Context, _ string, work func() error) error {
+	if d.refusal != nil {
+		return d.refusal
+	}
+	d.result = work()
+	return d.result
+}
+
+func TestDoIsToldOfAJobThatIsCutShortAndMayPassItsTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		serve := func(d *scriptedDoer, hold time.Duration) request {
+			r := request{keys: []string{"key"}}
+			load{hold: hold, deadline: time.Second, byDo: true}.serve(t.Context(), d, &r, now())
+			require.NoError(t, r.err)
+			return r
+		}
+		d := new(scriptedDoer)
+		require.True(t, serve(d, time.Millisecond).finished)
+		require.NoError(t, d.result)
+		require.False(t, serve(d, time.Minute).finished)
+		require.ErrorIs(t, d.result, context.DeadlineExceeded)
+
+		passed := serve(&scriptedDoer{refusal: errors.Join(redislock.ErrNotAcquired, context.DeadlineExceeded)}, time.Millisecond)
+		require.True(t, passed.timedOut)
+		require.False(t, passed.acquired || passed.finished)
 	})
 }
 

@@ -19,6 +19,12 @@ type peer interface {
 	Close() error
 }
 
+// A doer runs a function under a lock, and so learns how long the work takes.
+type doer interface {
+	// Do calls work while it holds the key, unless it returns an error first.
+	Do(ctx context.Context, key string, work func() error) error
+}
+
 // A parker can have callers wait without a goroutine each.
 type parker interface {
 	// Park returns at once; wait is Acquire's second half.

@@ -48,7 +48,7 @@ var impatientPeer = contender{
 	inRedis: same,
 }
 
-// openWithOption opens peers that pass the option to each Acquire and AcquireAll.
+// openWithOption opens peers that pass the option to each Acquire, AcquireAll and Do.
 func openWithOption(open opener, option redislock.LockOption) opener {
 	return func(addrs []string, ttl time.Duration, s settings) (peer, error) {
 		p, err := open(addrs, ttl, s)
@@ -63,7 +63,7 @@ type redislockProcess struct {
 	client  redis.UniversalClient
 	manager *redislock.LockManager
 	ttl     time.Duration
-	options []redislock.LockOption // of Acquire and AcquireAll
+	options []redislock.LockOption // of Acquire, AcquireAll and Do
 }
 
 func (p *redislockProcess) addOption(option redislock.LockOption) {
@@ -87,6 +87,10 @@ func openRedislock(options ...redislock.Option) opener {
 func (p *redislockProcess) Acquire(ctx context.Context, key string) (func() error, error) {
 	lock := p.manager.Lock(ctx, key, p.ttl, p.options...)
 	return lock.Unlock, lock.Wait().Err
+}
+
+func (p *redislockProcess) Do(ctx context.Context, key string, work func() error) error {
+	return p.manager.Do(ctx, key, p.ttl, func(context.Context) error { return work() }, p.options...)
 }
 
 func (p *redislockProcess) Park(ctx context.Context, key string) func() (func() error, error) {

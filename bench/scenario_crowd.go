@@ -43,7 +43,7 @@ func (c crowding) scenario(quick bool) scenario {
 func (c crowding) measure(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {
 	return b.atEachDemand(crowdDemands, func(times float64, seed uint64) (figures, error) {
 		rate := times * c.capacity()
-		l := load{rate: rate, hotRate: rate, hotKeys: 1, prefix: fmt.Sprint(seed), hold: c.work, deadline: c.deadline}
+		l := load{rate: rate, hotRate: rate, hotKeys: 1, prefix: fmt.Sprint(seed), hold: c.work, deadline: c.deadline, byDo: true}
 		requests := l.plan(seed, len(peers), c.settle+c.watch)
 		if err := l.play(ctx, peers, requests); err != nil {
 			return nil, err
