@@ -100,6 +100,9 @@ func (m *mix) prepare(seed uint64) {
 	if seed%4 == 2 { // not drawn, which would change the stories of TestRegressionMixes
 		m.acts = append(m.acts, act{"wait late", (*actor).waitLate, nil, anyManager})
 	}
+	if seed%8 == 7 { // likewise
+		m.acts = append(m.acts, act{"finish", (*actor).finish, nil, anyManager})
+	}
 	m.story.add("seed %d: %v on %s, TTLs around %v, pace %v", seed, m.acts, m.topology, m.scale, m.pace)
 
 	m.masters = make([]*server, map[topology]int{oneServer: 1, inCluster: 3, inQuorum: 3}[m.topology])

@@ -193,7 +193,9 @@ func (a *actor) missTurn() {
 	a.sleep(prompt / 5)
 	a.strike(func(m *mix) { m.pauseFor(a.service, a.upTo(c.ttl)) })
 	m.running.Go(func() { other.unlock(first) }) // which may return long after the waiter is told
-	if a.answered(ctx, c, l, l.Wait().Err) {
+	result := l.Wait()
+	m.locked(func() { c.unread = m.now() - c.called - result.Waited })
+	if a.answered(ctx, c, l, result.Err) {
 		<-l.Done()
 		a.unlock(c)
 	}
@@ -434,7 +436,8 @@ func (a *actor) nest() {
 // within calls f while it holds and renews a key.
 func (a *actor) within(ctx context.Context, key string, f func(context.Context)) {
 	c := a.claim("Do", key)
-	c.nested = redislock.FromContext(ctx) != nil
+	c.under = redislock.FromContext(ctx)
+	c.nested = c.under != nil
 	_ = a.do(ctx, c, func(fn func(context.Context) error) error { return a.manager.Do(ctx, key, c.ttl, fn, a.renewing(c)) }, func(ctx context.Context) {
 		a.sleep(a.mix.pace)
 		f(ctx)
@@ -448,14 +451,14 @@ func (a *actor) once() {
 }
 
 // memo asks Once for a value that is kept for a moment after each load. The load may need another lock.
-func (a *actor) memo(ctx context.Context) {
+func (a *actor) memo(ctx context.Context, opts ...redislock.LockOption) {
 	m, called, outer := a.mix, a.mix.now(), redislock.FromContext(ctx)
 	m.tell("%s calls Once", a)
 	a.claims++
 	loader := m.newActor(a.ownKey()+"/loader", a.service, a.random) // the load may outlast the call
 	holds := func(ctx context.Context, step string) *claim {
 		c := loader.claim(step, memoKey)
-		c.called, c.ttl, c.renews, c.aside = called, m.scale, true, true
+		c.called, c.ttl, c.renews, c.aside, c.under = called, m.scale, true, true, outer
 		loader.answered(context.Background(), c, redislock.FromContext(ctx), nil)
 		return c
 	}
@@ -475,8 +478,10 @@ func (a *actor) memo(ctx context.Context) {
 		m.locked(func() { m.memoUntil = m.now() + m.pace })
 		return "loaded", nil
 	}
-	value, err := uses(redislock.Once[string])(ctx, a.manager, memoKey, m.scale, get, load)
+	value, err := uses(redislock.Once[string])(ctx, a.manager, memoKey, m.scale, get, load, opts...)
 	m.tell("%s has called Once: %v", a, err)
+	call := &claim{name: "Once of " + a.name, service: a.service, under: outer, answered: m.now(), err: err}
+	m.locked(func() { m.later = append(m.later, func() { m.checkServed(call) }) })
 	if err == nil && value != "loaded" || errors.Is(err, redislock.ErrInvalidArgument) || errors.Is(err, redislock.ErrReentrant) {
 		m.violation("answer: Once of %s returns %q and %v", a, value, err)
 	}

@@ -66,14 +66,7 @@ func (a *actor) resume(h *handle, text string) {
 	ctx, cancel := a.context()
 	defer cancel()
 	if a.oneIn(12) { // its service is told to stop just now
-		m.locked(func() {
-			m.after(a.upTo(time.Millisecond), func() {
-				if !m.healed && a.stopped == never && !a.gone {
-					a.stopped = m.now()
-					go m.stop(a.service, time.Hour)
-				}
-			})
-		})
+		a.shutDownSoon(time.Millisecond, time.Hour)
 	}
 	if l, err := uses(a.manager.Resume)(ctx, text, c.ttl, a.options(c, false)...); a.answered(ctx, c, l, err) {
 		a.hold(c)

@@ -23,6 +23,7 @@ func (m *mix) check() {
 		m.checkLoss(c)
 		m.checkOrder(c)
 		m.checkHeldBack(c)
+		m.checkTurnedAway(c)
 	}
 	for _, b := range m.breaks {
 		m.checkTold(b)

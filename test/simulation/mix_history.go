@@ -59,6 +59,7 @@ type claim struct {
 	keys    []string // in Redis
 	ttl     time.Duration
 	weight  int64
+	under   *redislock.Lock // the lock whose context the call has, or nil
 
 	tries   bool // it does not wait, or only for a time
 	renews  bool // until it is unlocked
@@ -72,6 +73,7 @@ type claim struct {
 	margin  time.Duration // of WithLossMargin
 
 	called, answered time.Duration
+	unread           time.Duration // for how long a pause has kept its caller from reading the answer
 	err              error         // the answer
 	lease            time.Duration // what was left of it at the answer
 	waited           bool          // it has found its key taken

@@ -19,12 +19,13 @@ type service struct {
 	deaf     bool          // it never subscribes: see WithPolling
 	replicas bool          // its manager waits for them
 	stopped  time.Duration // when Shutdown or Close was called; never if neither
+	serves   time.Duration // until when it serves the calls of its holders
 	closed   time.Duration // from when it may have been closed with locks held; never if it was not
 }
 
 func (m *mix) startService(name string) *service {
 	r := m.random
-	s := &service{process: &process{name: name, net: m.net, seed: r.Uint64()}, stopped: never, closed: never}
+	s := &service{process: &process{name: name, net: m.net, seed: r.Uint64()}, stopped: never, serves: never, closed: never}
 	opts := []redislock.Option{uses(redislock.WithOwner)(name), uses(redislock.WithLogger)(slog.New(slog.DiscardHandler))}
 	maybe := func(n int, option func() redislock.Option) {
 		if r.IntN(n) == 0 {
@@ -103,7 +104,7 @@ func clusterClient(o *redis.Options) *redis.ClusterClient {
 func (m *mix) stop(s *service, within time.Duration) {
 	began := m.now()
 	m.locked(func() {
-		s.stopped, s.closed = min(s.stopped, began), min(s.closed, began+within)
+		s.stopped, s.serves, s.closed = min(s.stopped, began), min(s.serves, began+within/2), min(s.closed, began+within)
 		m.story.add("%s stops within %v", s, within)
 	})
 	var err error
