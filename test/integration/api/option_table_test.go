@@ -120,6 +120,11 @@ func tableCalls(t *testing.T, m, lender *redislock.LockManager, newKey func() st
 		{"DoAll", "DoAll", func() error { return m.DoAll(ctx, newKeys(), ttl, work, opts...) }},
 		{"DoAll", "LockAll", func() error { return await(m.LockAll(ctx, newKeys(), ttl, opts...)) }},
 		{"DoAll", "TryLockAll", func() error { return unlock(m.TryLockAll(ctx, newKeys(), ttl, opts...)) }},
+		{"Once", "Once", func() error {
+			c := new(cache)
+			_, err := redislock.Once(ctx, m, newKey(), ttl, c.get, c.load, opts...)
+			return err
+		}},
 		{"Lead", "Lead", func() error { return m.Lead(ctx, newKey(), ttl, work, opts...) }},
 		{"Lead", "Elector", func() error { return leadBriefly(m.Elector(newKey(), ttl, opts...)) }},
 		{"Resume", "Resume", func() error {
