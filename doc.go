@@ -16,7 +16,7 @@
 //	default: // the function has failed, the lock was lost, or the call is wrong: 500
 //	}
 //
-// When you serve requests, keep the wait short: see [crowded keys]. If you take one lock inside another, see
+// When you serve requests, see [crowded keys]. If you take one lock inside another, see
 // [WithDeadlockTimeout].
 //
 // The switch reads the error of every call that acquires. Keep its order, as an error can match both [ErrUnavailable] and
@@ -46,8 +46,8 @@
 // # Stopping
 //
 // Call [LockManager.Shutdown] or [LockManager.Close] [before the process exits], or a key can stay taken for its TTL.
-// Stop your workers first: Shutdown waits until all locks are released, but turns away waiters and new calls, even those
-// of a holder. Close stops the manager at once, including the renewal of locks that are in use.
+// Shutdown waits until all locks are released. It turns away waiters and new calls, but serves those of holders for half of
+// its time. Close stops the manager at once, including the renewal of locks that are in use.
 //
 // # Guarantees
 //
