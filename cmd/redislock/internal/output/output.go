@@ -199,11 +199,21 @@ func (h forOperators) Handle(ctx context.Context, r slog.Record) error {
 	switch {
 	case strings.Contains(r.Message, "keyspace events switched on"):
 		r.Message = "redislock: keyspace events switched on with CONFIG SET notify-keyspace-events, because of --keyspace-events auto"
-	case r.Level < slog.LevelWarn:
+	case r.Level < slog.LevelWarn, isShortDial(r):
 		return nil
 	}
 	r.Message += FlagForPolling(r.Message)
 	return h.Handler.Handle(ctx, r)
+}
+
+// isShortDial reports whether a record says only that the library has given up a dial for its subscription, to repeat it with
+// more time. A slow handshake is enough for that. If the dials keep failing, the library says so in another record.
+func isShortDial(r slog.Record) (is bool) {
+	r.Attrs(func(a slog.Attr) bool {
+		is = strings.HasPrefix(a.Value.String(), "no connection within")
+		return !is
+	})
+	return is && strings.HasSuffix(r.Message, "subscription interrupted")
 }
 
 func (h forOperators) WithAttrs(attrs []slog.Attr) slog.Handler {
