@@ -25,8 +25,10 @@
 //		…
 //	})
 //
-// A bubble's clock stops while a goroutine waits for a socket, so use [net/http/httptest.NewRecorder] there instead of
-// [net/http/httptest.NewServer]. Test code that needs a real connection, for example to a database, outside a bubble.
+// A bubble's clock stops while a goroutine waits for a real socket, so do not use [net/http/httptest.NewServer] there.
+// Use [net/http/httptest.NewTestServer], whose network is in memory, or [net/http/httptest.NewRecorder].
+//
+// If your code needs a real connection, for example to a database, test it outside a bubble.
 // Everything works there too, but in real time, so keep TTLs short.
 //
 // # What differs from a real Redis

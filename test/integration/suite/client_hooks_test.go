@@ -172,7 +172,7 @@ func (r *rotation) Subscribe(listener auth.CredentialsListener) (auth.Credential
 	others := make([]auth.CredentialsListener, 0, len(r.listeners))
 	for other := range r.listeners {
 		others = append(others, other)
-		delete(r.listeners, other) // told once: see what docs/servers.md says of renewals in quick succession
+		delete(r.listeners, other) // each connection is told once
 	}
 	r.listeners[listener] = true
 	r.mu.Unlock()
