@@ -16,16 +16,15 @@
 //	default: // the function has failed, the lock was lost, or the call is wrong: 500
 //	}
 //
-// When you serve requests, see [crowded keys]. If you take one lock inside another, see
-// [WithDeadlockTimeout].
-//
 // The switch reads the error of every call that acquires. Keep its order, as an error can match both [ErrUnavailable] and
-// [ErrNotAcquired]. After [ErrLost], check whether the work was
-// done before you repeat it. The [worker] example is a whole program.
+// [ErrNotAcquired]. After [ErrLost], check whether the work was done before you repeat it.
+//
+// The [worker] example is a whole program. If requests for a key can arrive faster than they finish, see [crowded keys].
+// If you take one lock inside another, see [WithDeadlockTimeout].
 //
 // To hold a lock yourself, call [LockManager.Lock], which returns at once, defer [Lock.Unlock], and wait for your turn
-// with [Lock.Wait]. Run your work under [Lock.Context], or it goes on after the lock is lost. A release makes the next
-// live waiter the holder in the same step.
+// with [Lock.Wait]. Run your work under [Lock.Context], or the work goes on after the lock is lost. A release makes
+// the next live waiter the holder in the same step.
 //
 // # Other kinds of locks
 //
@@ -46,8 +45,9 @@
 // # Stopping
 //
 // Call [LockManager.Shutdown] or [LockManager.Close] [before the process exits], or a key can stay taken for its TTL.
-// Shutdown waits until all locks are released. It turns away waiters and new calls, but serves those of holders for half of
-// its time. Close stops the manager at once, including the renewal of locks that are in use.
+// Shutdown waits until all locks are released, and turns away waiters and new calls. For half of the time to its deadline,
+// Shutdown still serves the calls that holders make. Close stops the manager at once, including the renewal of locks that
+// are in use.
 //
 // # Guarantees
 //
@@ -64,9 +64,9 @@
 // at once, and may repeat the work if it cannot see the last holder's writes yet.
 //
 // A process that is paused between checking its lock and writing may write after its lease has ended. Make the storage
-// remember the highest [Lock.Token] it has seen and refuse lower ones. These fencing tokens increase with every holder
-// of a key, even across restarts and failovers of Redis. But while a replaced master still takes writes beside the new
-// one, [tokens can fail], so fencing alone is not enough.
+// remember the highest [Lock.Token] it has seen and refuse lower ones, as [github.com/redislock/redislock/fence.Transact]
+// does. These fencing tokens increase with every holder of a key, even across restarts and failovers of Redis. But while
+// a replaced master still takes writes beside the new one, [tokens can fail], so fencing alone is not enough.
 //
 // Redis replicates asynchronously, so a failover may lose a lock that is held. A restart, FLUSHALL and eviction also lose
 // locks, and a master that was replaced may still grant them. The [checklist] has the settings and options, such as
