@@ -178,7 +178,7 @@ func (be *Backend) probeMovedSlots(moved bool) {
 			continue
 		}
 		if (moved && !sl.sharded) || sl.subscribedOn != be.shardOf(sl) {
-			sl.markedAt = time.Time{} // the old master's grant may overtake the probe's reply
+			sl.marker.markedAt = time.Time{} // the old master's grant may overtake the probe's reply
 			be.probe(sl)
 		}
 		be.moves.Poll()

@@ -43,7 +43,7 @@ func (be *Backend) poll(ln *line, now time.Time) {
 		}
 	}
 	ln.claiming = ln.seemsFree(now)
-	be.acquire(be.nextToPoll(ln), acquireNoWait)
+	be.acquire(be.guard.nextToPoll(ln), acquireNoWait)
 }
 
 func (be *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
