@@ -61,11 +61,7 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 		be.endGrace(t)
 		return
 	}
-	for g := range be.localHandovers { // a local handover may be between two holders
-		if g.Lease.Value == value && g.Lease.State() == lock.Held {
-			g.Lease.Lose(errs.ErrBroken)
-		}
-	}
+	be.localHandovers.onBroken(value)
 	for l := range be.table.AllAwaitingAnswer {
 		if l.Value == value {
 			l.ForbidReuse()
