@@ -67,13 +67,7 @@ func (be *Backend) OnBroken(value string, lease *lock.Lease) {
 			l.ForbidReuse()
 		}
 	}
-	for _, s := range be.lingers.idle {
-		if s.value == value {
-			be.forgetLinger(s)
-			be.handOverAfter(be.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
-			return
-		}
-	}
+	be.lingers.onBroken(value)
 }
 
 // isBrokenAs reports whether value is what Break leaves of the ticket's owner value, and of no other lock's.
