@@ -3,6 +3,8 @@ package queue
 import (
 	"time"
 
+	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
 	"github.com/redislock/redislock/internal/polling"
 )
@@ -15,8 +17,43 @@ import (
 // resubscribeDelay is how long a polling manager waits before it subscribes to keyspace events again after a failure.
 const resubscribeDelay = time.Minute
 
+// A poller sends the attempts of a manager with WithPolling. It is guarded by the manager's mutex. Its entry points are:
+//   - enter, for a new caller;
+//   - pollNow, pollIfDue and pollIn, which say when a line's next attempt is sent;
+//   - onResult, for the outcome of an attempt;
+//   - wantsEvents and suspendEvents, for the subscription.
+type poller struct {
+	be            *Backend
+	noEventsUntil time.Time // until when the manager does not subscribe
+}
+
+// pollState is the poller's part of a line's waitState.
+type pollState struct {
+	turns  polling.Turns // the key's recent holders
+	queued bool          // the waiters are known to be behind a holder
+}
+
+// enter begins to acquire the key.
+func (p *poller) enter(t *ticket) {
+	switch ln := t.line; {
+	case t.Try && ln.Length > 0:
+		p.be.notifier.Refuse(t.Lease, errs.ErrNotAcquired)
+	case t.Try:
+		p.be.acquire(t, acquireNoWait)
+	case ln.Length == 1:
+		ln.markUnsent(t)
+		p.pollNow(ln)
+	default:
+		ln.markUnsent(t)
+		if ln.waitState != nil && ln.waitState.poll.queued {
+			t.ReportQueued(t.Began)
+		}
+		p.be.sendUnsent(ln, t.Began)
+	}
+}
+
 // pollNow sends the first waiter's attempt without waiting for the timer.
-func (be *Backend) pollNow(ln *line) {
+func (p *poller) pollNow(ln *line) {
 	if ln.acquiring > 0 {
 		ln.recheckAgain = true
 		return
@@ -24,53 +61,66 @@ func (be *Backend) pollNow(ln *line) {
 	if ln.waitState != nil && ln.Length > 0 {
 		ln.waitState.recheckAt = time.Time{}
 	}
-	be.sendUnsent(ln, time.Now())
+	p.be.sendUnsent(ln, time.Now())
 }
 
 // PollNow implements lock.Poller.
-func (t *ticket) PollNow() { t.backend().pollNow(t.line) }
+func (t *ticket) PollNow() { t.backend().poller.pollNow(t.line) }
 
-// poll sends the first waiter's attempt, if it is due.
-func (be *Backend) poll(ln *line, now time.Time) {
+// pollIfDue sends the first waiter's attempt, if it is due.
+func (p *poller) pollIfDue(ln *line, now time.Time) {
 	if w := ln.waitState; w != nil {
 		if !w.recheckAt.IsZero() {
 			return
 		}
 		notified := ln.watched && ln.slot.ready && ln.slot.subscribedOn.events.On
-		if pause := w.turns.Pause(be.opts.Poll, notified, now); pause > 0 {
-			be.pollIn(ln, pause, now)
+		if pause := w.poll.turns.Pause(p.be.opts.Poll, notified, now); pause > 0 {
+			p.pollIn(ln, pause, now)
 			return
 		}
 	}
 	ln.claiming = ln.seemsFree(now)
-	be.acquire(be.guard.nextToPoll(ln), acquireNoWait)
+	p.be.acquire(p.be.guard.nextToPoll(ln), acquireNoWait)
 }
 
-func (be *Backend) pollIn(ln *line, wait time.Duration, now time.Time) {
+func (p *poller) pollIn(ln *line, wait time.Duration, now time.Time) {
 	ln.ensureWait().recheckAt = now.Add(wait)
-	be.setTimer(ln, now)
+	p.be.setTimer(ln, now)
 }
 
-// onPollResult records who holds a line's key, possibly the waiter that has just tried, and schedules the next attempt.
-func (be *Backend) onPollResult(ln *line, holder string, remaining time.Duration, now time.Time) {
-	if (ln.Length == 0 && ln.waitState == nil) || be.Closed() {
+// onResult records who holds a line's key, possibly the waiter that has just tried, and schedules the next attempt.
+func (p *poller) onResult(ln *line, holder string, remaining time.Duration, now time.Time) {
+	if (ln.Length == 0 && ln.waitState == nil) || p.be.Closed() {
 		return
 	}
 	w := ln.ensureWait()
-	w.turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && be.chosenValues.Find(ln.Key, holder) == nil, now)
+	w.poll.turns.RecordHolder(holder, !ownvalue.IsOurs(holder) && p.be.chosenValues.Find(ln.Key, holder) == nil, now)
 	if ln.Length == 0 {
 		return
 	}
 	ln.MarkTaken(now)
-	for t := ln.first(); t != nil && (t == ln.first() || !w.queued); t = t.next() {
+	for t := ln.first(); t != nil && (t == ln.first() || !w.poll.queued); t = t.next() {
 		t.ReportQueued(now)
 	}
-	w.queued = true
-	be.pollIn(ln, polling.Next(be.opts.Poll, remaining), now)
-	if be.subscribes(now) {
-		be.listen(ln.slot)
+	w.poll.queued = true
+	p.pollIn(ln, polling.Next(p.be.opts.Poll, remaining), now)
+	if p.wantsEvents(now) {
+		p.be.listen(ln.slot)
 		if !ln.watched {
-			be.watch(ln)
+			p.be.watch(ln)
 		}
+	}
+}
+
+// wantsEvents reports whether waiters should have a subscription at present. They need one only for keyspace events.
+func (p *poller) wantsEvents(now time.Time) bool {
+	return p.be.opts.Keyspace != lock.KeyspaceOff && now.After(p.noEventsUntil)
+}
+
+// suspendEvents leaves the channels of a subscription that has failed, and stops the manager from subscribing for resubscribeDelay.
+func (p *poller) suspendEvents(e *events) {
+	p.noEventsUntil = time.Now().Add(resubscribeDelay)
+	for _, sl := range e.slots {
+		p.be.unlisten(sl)
 	}
 }
