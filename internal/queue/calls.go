@@ -30,7 +30,7 @@ func (be *Backend) Break(ctx context.Context, key string, b notify.BreakRequest)
 	be.Mu.Lock()
 	left := lock.Orphan{Key: w.Key, Value: w.Value, Share: w.Share}
 	if w.Grace > 0 {
-		be.handOverAfter(be.orphan(left), w.Grace)
+		be.minHolds.handOverAfter(be.orphan(left), w.Grace)
 		be.Mu.UnlockAndRun()
 		return nil
 	}

@@ -156,7 +156,7 @@ func (ls *lingers) onBroken(value string) {
 	for _, s := range ls.idle {
 		if s.value == value {
 			ls.forget(s)
-			ls.be.handOverAfter(ls.be.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
+			ls.be.minHolds.handOverAfter(ls.be.orphan(lock.Orphan{Key: s.key, Value: protocol.BrokenValue(s.value)}), brokenGrace)
 			return
 		}
 	}

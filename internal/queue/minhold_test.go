@@ -18,7 +18,7 @@ func TestLongMinimumHoldsDoNotPileUp(t *testing.T) {
 	release := func(value string, left time.Duration) {
 		o := &op{ticket: x}
 		x.Value, o.Cmd.Cmd = value, redis.NewCmdResult(left.Milliseconds(), nil)
-		released, err := be.beginMinHold(o)
+		released, err := be.minHolds.begin(o)
 		require.NoError(t, err)
 		require.True(t, released)
 	}
