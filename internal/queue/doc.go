@@ -20,6 +20,11 @@
 // A handover arrives in the reply to a release, or as a message (subscription.go). Either way onGrant handles it
 // (grant.go). The new holder may then pass the lock to the waiters behind it in memory (local_handover.go).
 //
+// # Optional parts
+//
+// Five features are types of their own, whose comments list their entry points: guard (guard.go), localHandover
+// (local_handover.go), lingers (linger.go), poller (poll.go) and minHolds (minhold.go). A first reading can skip them.
+//
 // # States
 //
 // A ticket (ticket.go, package ticketstate) tracks the requests in flight for a lease, and what Redis may store for it.
