@@ -270,3 +270,15 @@ func TestRestartGuardHoldsNothingBack(t *testing.T) {
 		require.ErrorIs(t, lock.Extend(t.Context(), time.Hour), redislock.ErrInvalidArgument)
 	})
 }
+
+func TestTimerThatOutlastsItsTestDoesNotHangTheCleanup(t *testing.T) {
+	reconnected := false
+	synctest.Test(t, func(t *testing.T) {
+		locks := redislocktest.New(t)
+		time.AfterFunc(time.Second, func() {
+			locks.Reconnect(locks.LockManager)
+			reconnected = true
+		})
+	})
+	require.True(t, reconnected)
+}
