@@ -123,19 +123,19 @@ func (c *caller) acquire(op string) {
 		}
 		a.use(lock)
 	case "do":
-		ran := false
+		var lock *redislock.Lock
 		err := c.manager.Do(ctx, a.key, a.ttl, func(ctx context.Context) error {
-			ran = true
-			lock := redislock.FromContext(ctx)
+			lock = redislock.FromContext(ctx)
 			a.granted(lock)
 			a.hold(lock, ctx.Done())
 			a.add(history.Event{Kind: history.Unlock})
 			return nil
 		}, options...)
-		if !ran {
+		if lock == nil {
 			a.countFailed(err)
 			return
 		}
+		err = inside.OutcomeOfRelease(lock, err)
 		a.add(history.Event{Kind: history.Unlocked, Err: message(err), Is: history.Sentinels(err)})
 	}
 }

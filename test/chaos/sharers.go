@@ -132,18 +132,17 @@ func (c *caller) acquireBeside(op string) {
 
 // do has call run a function that holds the key.
 func (s *share) do(call func(fn func(context.Context) error) error) {
-	ran := false
+	var lock *redislock.Lock
 	err := call(func(ctx context.Context) error {
-		ran = true
-		lock := redislock.FromContext(ctx)
+		lock = redislock.FromContext(ctx)
 		s.granted(lock)
 		s.hold(lock, ctx.Done())
 		s.add(history.Event{Kind: history.Unlock})
 		return nil
 	})
 	kind := history.Failed
-	if ran {
-		kind = history.Unlocked
+	if lock != nil {
+		kind, err = history.Unlocked, inside.OutcomeOfRelease(lock, err)
 	}
 	s.add(history.Event{Kind: kind, Err: message(err), Is: history.Sentinels(err)})
 }

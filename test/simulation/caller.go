@@ -287,11 +287,10 @@ func (c *caller) do(a *attempt, key string) {
 	c.enter(a, key, "Do")
 	ctx, cancel := c.context()
 	defer cancel()
-	ran := false
+	var l *redislock.Lock
 	err := c.process.manager.Do(ownvalue.With(ctx, a.value), key, a.ttl, func(ctx context.Context) error {
-		l := redislock.FromContext(ctx)
+		l = redislock.FromContext(ctx)
 		c.locked(func() {
-			ran = true
 			if !c.process.gone {
 				c.truth.wasGranted(a, l, l.Wait())
 			}
@@ -316,8 +315,8 @@ func (c *caller) do(a *attempt, key string) {
 	c.locked(func() {
 		switch {
 		case c.process.gone:
-		case ran:
-			c.truth.wasUnlocked(a, err, 0)
+		case l != nil:
+			c.truth.wasUnlocked(a, inside.OutcomeOfRelease(l, err), 0)
 		default:
 			c.truth.wasRefused(a, err)
 			c.checkPrompt(ctx, a, err)

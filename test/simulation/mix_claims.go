@@ -241,9 +241,9 @@ func (a *actor) wait(ctx context.Context, c *claim, l *redislock.Lock) {
 // do plays a call that runs a function under a lock.
 func (a *actor) do(ctx context.Context, c *claim, call func(fn func(context.Context) error) error, body func(context.Context)) error {
 	returned := never
-	err := call(func(inside context.Context) error {
-		a.answered(ctx, c, uses(redislock.FromContext)(inside), nil)
-		body(inside)
+	err := call(func(held context.Context) error {
+		a.answered(ctx, c, uses(redislock.FromContext)(held), nil)
+		body(held)
 		a.ends(c)
 		returned = a.mix.now()
 		a.mix.tell("%s returns", c)
@@ -252,7 +252,7 @@ func (a *actor) do(ctx context.Context, c *claim, call func(fn func(context.Cont
 	if returned == never {
 		a.answered(ctx, c, nil, err)
 	} else {
-		a.unlocked(c, returned, err)
+		a.unlocked(c, returned, inside.OutcomeOfRelease(c.lock, err))
 		a.judgeRun(c, err)
 	}
 	return err

@@ -66,7 +66,9 @@ func (m *mix) checkVerdict(c *claim, err error) {
 	case paused && (!m.guarded || !is(redislock.ErrUnavailable)):
 		wrong = "of a pause that is none, or is no trouble"
 	case is(redislock.ErrUnavailable), is(redislock.ErrLost), is(redislock.ErrQueueFull):
-	case is(redislock.ErrNotAcquired) && !held && !isExplainedRefusal(err):
+	case err == redislock.ErrNotAcquired: //nolint:errorlint // it stands for the false and nil of TryDo
+	case strings.Contains(err.Error(), "the key is crowded"): // its turn was passed on
+	case is(redislock.ErrNotAcquired) && !held:
 		wrong = "that others have a key that was never found taken"
 	case !is(redislock.ErrNotAcquired) && held && is(context.DeadlineExceeded):
 		wrong = "nothing of the holder behind which its deadline has passed"
@@ -74,11 +76,6 @@ func (m *mix) checkVerdict(c *claim, err error) {
 	if wrong != "" {
 		m.story.violation("verdict: %s is told %s: %v", c, wrong, err)
 	}
-}
-
-// isExplainedRefusal reports whether an ErrNotAcquired without a HeldError has one of the other documented reasons.
-func isExplainedRefusal(err error) bool {
-	return slices.ContainsFunc([]string{"the key is crowded"}, func(reason string) bool { return strings.Contains(err.Error(), reason) })
 }
 
 // wantedByAnother reports whether key is one of a claim's, and something else may have taken it before the answer.

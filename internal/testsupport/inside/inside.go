@@ -1,6 +1,7 @@
 package inside
 
 import (
+	"cmp"
 	"reflect"
 
 	"github.com/redislock/redislock"
@@ -75,6 +76,12 @@ func ValueOf(l *redislock.Lock) string {
 
 // WasQueued reports whether a lock's call has found its key taken.
 func WasQueued(l *redislock.Lock) bool { return lockOf(l).WasQueued() }
+
+// OutcomeOfRelease returns what Unlock would have returned in place of Do, given the error of a Do whose function has returned
+// nil. Do only logs a release that Redis has not confirmed.
+func OutcomeOfRelease(l *redislock.Lock, errOfDo error) error {
+	return cmp.Or(errOfDo, lockOf(l).ReleaseErr())
+}
 
 func lockOf(l *redislock.Lock) *lock.Lock {
 	return (*lock.Lock)(reflect.ValueOf(l).Elem().FieldByName("lock").Addr().UnsafePointer())
