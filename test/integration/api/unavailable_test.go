@@ -114,3 +114,18 @@ func TestErrUnavailableIgnoresWhyAContextHasEnded(t *testing.T) {
 		}
 	})
 }
+
+func TestWrongPasswordIsNoTakenKey(t *testing.T) {
+	for kind, call := range waitsForKey {
+		t.Run(kind, func(t *testing.T) {
+			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+				defer b.Manager.Close() // which may fail, too
+				b.Server.SetError("WRONGPASS invalid username-password pair")
+				err := call(ctx, b.Manager, redislock.WithWaitTimeout(time.Millisecond))
+				require.ErrorContains(t, err, "WRONGPASS")
+				require.NotErrorIs(t, err, redislock.ErrNotAcquired)
+				requireUnavailable(t, false, err)
+			})
+		})
+	}
+}
