@@ -206,7 +206,7 @@ func TestOnceCallsGetAFewTimes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onEachBackend(t, func(t *testing.T, p pair) {
 				if c.blocked {
-					harness.Acquire(t, p.other, "entry", time.Hour)
+					defer harness.Acquire(t, p.other, "entry", time.Hour).Unlock()
 				}
 				var loads atomic.Int64
 				load := func(context.Context) (int, error) { time.Sleep(10 * time.Millisecond); loads.Add(1); return 0, nil }
@@ -216,6 +216,7 @@ func TestOnceCallsGetAFewTimes(t *testing.T) {
 						gets := 0
 						get := func(context.Context) (int, bool, error) {
 							gets++
+							time.Sleep(time.Millisecond) // so that the woken callers wait again before the next load ends
 							return 0, c.storedBy > 0 && loads.Load() >= c.storedBy, nil
 						}
 						_, err := redislock.Once(ctx, p.own, "entry", time.Second, get, load, redislock.WithWaitTimeout(time.Duration(i+10)*time.Second))

@@ -140,7 +140,7 @@ func TestShutdownSplitsAGroupOfReaders(t *testing.T) {
 func TestShutdownEndsAHoldersWaitAtHalfItsTime(t *testing.T) {
 	onEachWaitingCall(t, func(t *testing.T, p pair, call func(context.Context) error) {
 		job, inJob := p.job(t)
-		harness.Acquire(t, p.other, "entry", time.Hour)
+		defer harness.Acquire(t, p.other, "entry", time.Hour).Unlock()
 		began, stopped := time.Now(), shutDownInTime(t, p.own)
 		require.ErrorIs(t, call(inJob), redislock.ErrClosed)
 		require.Equal(t, shutdownTime/2, time.Since(began))
@@ -185,7 +185,9 @@ func TestShutdownRefusesWhoIsNoHolder(t *testing.T) {
 		job, inJob := p.job(t)
 		former := harness.Acquire(t, p.own, "former", time.Hour)
 		inFormer := context.WithoutCancel(harness.InsideOf(t, former))
-		inForeign := harness.InsideOf(t, harness.Acquire(t, p.other, "foreign", time.Hour))
+		foreign := harness.Acquire(t, p.other, "foreign", time.Hour)
+		defer foreign.Unlock()
+		inForeign := harness.InsideOf(t, foreign)
 		leading := make(chan context.Context, 1)
 		resign, letGo := context.WithCancel(ctx)
 		defer letGo()
@@ -224,7 +226,7 @@ func TestHoldersAreRefusedWithoutADeadline(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onEachBackend(t, func(t *testing.T, p pair) {
 				job, inJob := p.job(t)
-				harness.Acquire(t, p.other, "entry", time.Hour)
+				defer harness.Acquire(t, p.other, "entry", time.Hour).Unlock()
 				waiter, began := p.own.Lock(inJob, "entry", time.Minute), time.Now()
 				stop(t, p.own)
 				require.ErrorIs(t, waiter.Wait().Err, redislock.ErrClosed)
