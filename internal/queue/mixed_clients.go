@@ -60,8 +60,8 @@ func (be *Backend) checkForMixedClients(t *ticket, now time.Time) {
 	f.notBefore = now.Add(f.pause)
 	call.Done = func(reply any, err error) {
 		if err == nil && found(reply) {
-			be.AlertLater(slog.LevelError, "", "managers use both of go-redis's clients for Sentinel, so waiters lose their turns, and with earlier "+
-				"releases tokens can fall: use NewFailoverClient in all programs, or NewUniversalClient without RouteByLatency and RouteRandomly")
+			be.AlertLater(slog.LevelError, "", "managers use both of go-redis's clients for Sentinel, so waiters lose their turns: "+
+				"use NewFailoverClient in all programs, or NewUniversalClient without RouteByLatency and RouteRandomly")
 		}
 	}
 	be.calls.Send(call)
