@@ -403,7 +403,7 @@ func TestEachSettingIsExplainedOnce(t *testing.T) {
 func TestMergeDropsTheServiceOfARateThatWasChosenAnew(t *testing.T) {
 	at := func(rate int, others ...sample) *results {
 		heavy := serviceName(rate)
-		return &results{run: run{HeavyRate: rate}, Samples: append(others, sample{Scenario: heavy}, sample{Scenario: atRoundTrip(heavy, far)})}
+		return &results{HeavyRate: rate, Samples: append(others, sample{Scenario: heavy}, sample{Scenario: atRoundTrip(heavy, far)})}
 	}
 	r := at(2000).merge(at(3000, sample{Scenario: "order"}))
 	require.Equal(t, 2000, r.HeavyRate)

@@ -49,12 +49,12 @@ var compared = []string{
 }
 
 func newResults() *results {
-	r := &results{run: run{
+	r := &results{
 		Date: time.Now().UTC().Truncate(time.Second), Commit: commit(), Flags: os.Args[1:],
 		Go: runtime.Version(), System: runtime.GOOS + "/" + runtime.GOARCH, CPU: cpuModel(),
 		CPUs: runtime.NumCPU(), GOMAXPROCS: runtime.GOMAXPROCS(0),
 		Modules: make(map[string]string),
-	}}
+	}
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, module := range info.Deps {
 			if slices.Contains(compared, module.Path) {

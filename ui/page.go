@@ -50,7 +50,7 @@ type mishap struct {
 
 // New returns a page. Pass it to a manager with redislock.WithObserver.
 func New(opts ...Option) (*Page, error) {
-	p := &Page{options: options{title: "redislock", pattern: "*"}, looks: make(map[string]*look)}
+	p := &Page{title: "redislock", pattern: "*", looks: make(map[string]*look)}
 	for _, opt := range opts {
 		if opt == nil {
 			return nil, invalid("an option is nil")
@@ -113,8 +113,7 @@ func (p *Page) Observe(e redislock.Event) {
 func (p *Page) remember(e redislock.Event) {
 	p.busy = true
 	reason := e.Err
-	var of *redislock.Error
-	if errors.As(reason, &of) {
+	if of, ok := errors.AsType[*redislock.Error](reason); ok {
 		reason = of.Err // the key is shown separately
 	}
 	if len(p.mishaps) == maxMishaps {

@@ -157,9 +157,9 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 	case w.key != "":
 		v.Key = p.detailOf(ctx, w.key, g)
 	case w.display != "" && failure != nil:
-		v.Key = &detail{State: survey.State{Key: w.display}, Failure: v.Failure}
+		v.Key = &detail{Key: w.display, Failure: v.Failure}
 	case w.display != "" && r != nil:
-		v.Key = &detail{State: survey.State{Key: w.display}, Failure: errNotListed.Error(), Unlisted: true}
+		v.Key = &detail{Key: w.display, Failure: errNotListed.Error(), Unlisted: true}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

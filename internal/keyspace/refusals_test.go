@@ -31,8 +31,7 @@ func TestRefusalsAreRetriedWithBackoff(t *testing.T) {
 			mu.Lock()
 			asked, last, recordRefusal = nil, time.Now(), refused
 			mu.Unlock()
-			time.Sleep(d)
-			synctest.Wait()
+			synctest.Sleep(d)
 			mu.Lock()
 			defer mu.Unlock()
 			return asked

@@ -71,7 +71,7 @@ func TestCallsThatAwaitALoadAreSetAside(t *testing.T) {
 func TestAdviceExaminesFewLocks(t *testing.T) {
 	s := new(session)
 	for i := range 10 * maxExamined {
-		l := &Lock{Lease: Lease{Key: strconv.Itoa(i), state: Held}, session: s}
+		l := &Lock{Key: strconv.Itoa(i), state: Held, session: s}
 		s.add(l)
 		s.granted(l)
 	}
@@ -84,7 +84,7 @@ func TestAdviceExaminesFewLocks(t *testing.T) {
 func TestRenewalOfAReaderLooksAtItsSessionOnlyIfItMust(t *testing.T) {
 	table, s, g := new(Table), new(session), &Group{Lease: new(Lease)}
 	reader := func(maxHold time.Duration) *Lease {
-		l := &Lock{Lease: Lease{table: table, state: Held, renews: true, Options: &LockOptions{MaxHold: maxHold}}, session: s}
+		l := &Lock{table: table, state: Held, renews: true, Options: &LockOptions{MaxHold: maxHold}, session: s}
 		l.caller = l
 		g.Add(&l.Lease)
 		s.add(l)

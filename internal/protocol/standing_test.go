@@ -22,7 +22,7 @@ func TestDecodeLockStateSkipsUnknownEntries(t *testing.T) {
 	require.Negative(t, s.Remaining)
 	require.EqualValues(t, 3, s.Waiting)
 	require.Equal(t, []protocol.Waiter{{
-		Member: protocol.Member{Manager: "manager", TTL: time.Second, Seq: 7, Value: "a:value"}, Score: 1795315007000000,
+		Manager: "manager", TTL: time.Second, Seq: 7, Value: "a:value", Score: 1795315007000000,
 	}}, s.Queue)
 	require.Equal(t, protocol.Record{ID: "x", Token: 12}, s.Record)
 }

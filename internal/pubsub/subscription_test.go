@@ -53,8 +53,7 @@ func withSubscription(t *testing.T, first, secondary []string, test func(t *test
 			r.Close()
 			r.manager.Running.Wait()
 			_ = client.Close()
-			time.Sleep(time.Minute) // lets the client's goroutines end
-			synctest.Wait()
+			synctest.Sleep(time.Minute) // lets the client's goroutines end
 			for _, w := range r.wires {
 				close(w.written)
 			}

@@ -13,7 +13,6 @@ import (
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
-	"github.com/redislock/redislock/internal/server"
 )
 
 // newVerified returns a backend that sends nothing, a ticket that is in the queue, and the grant that makes it the holder.
@@ -161,7 +160,7 @@ func TestGrantOlderThanAnotherServersClockIsConfirmed(t *testing.T) {
 	l.line.slot.markUnverified()
 	o := &op{
 		kind: opRelease, ticket: m.orphan(lock.Orphan{Key: "key", Value: "another"}),
-		Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
+		Cmd: pipeline.NewCommand(),
 	}
 	o.Cmd.SetVal([]any{int64(3), "3600", "1", "7", int64(2), l.Value})
 	m.onReleaseReply(o, nil, time.Now())
@@ -191,7 +190,7 @@ func TestGrantBeforeJoinReplyIsConfirmedIfTheServerMayHaveChanged(t *testing.T) 
 // Each reply to a probe has the expected effect on the subscription's health.
 func TestProbeVerifiesOnlyASubscriptionThatTheMasterCounts(t *testing.T) {
 	answer := func(m *Backend, sl *slot, sent time.Time, v any, err error) {
-		o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: sent, Cmd: pipeline.NewCommand()}}
+		o := &op{kind: opProbe, target: sl, Sent: sent, Cmd: pipeline.NewCommand()}
 		o.Cmd.SetVal([]any{v, "3600", "0"})
 		sl.health.probing = true
 		m.Servers[0].Clock, m.Servers[0].ClockSince, sl.health.mayHaveChangedAt = clock.Server{}, time.Time{}, time.Time{}
@@ -212,7 +211,7 @@ func TestProbeVerifiesOnlyASubscriptionThatTheMasterCounts(t *testing.T) {
 	require.NoError(t, e.Opened(sl.channel))
 	m.Mu.Lock()
 	sl.health.probing = true
-	old := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: sl.readyAt.Add(-time.Nanosecond), Cmd: pipeline.NewCommand()}}
+	old := &op{kind: opProbe, target: sl, Sent: sl.readyAt.Add(-time.Nanosecond), Cmd: pipeline.NewCommand()}
 	old.Cmd.SetVal([]any{int64(1), "3600", "0"})
 	m.onProbeReply(old, m.Servers[0], nil, time.Now())
 	require.False(t, sl.health.verified, "it was about the subscription before")
@@ -261,7 +260,7 @@ func TestRedirectedProbeIsIgnored(t *testing.T) {
 	sl.markUnverified()
 	o := &op{
 		kind: opProbe, target: sl, follow: true,
-		Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()},
+		Sent: time.Now(), Cmd: pipeline.NewCommand(),
 	}
 	o.Cmd.SetVal([]any{int64(0), "3600", "0"})
 	m.onProbeReply(o, m.Servers[0], nil, time.Now())
@@ -300,7 +299,7 @@ func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
 	awaitTick()
 	s.markUnverified()
 
-	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: before, Cmd: pipeline.NewCommand()}}
+	o := &op{kind: opProbe, target: sl, Sent: before, Cmd: pipeline.NewCommand()}
 	o.Cmd.SetVal([]any{int64(1), "3600", "0"})
 	sl.health.probing = true
 	m.onProbeReply(o, s, nil, time.Now())
@@ -319,7 +318,7 @@ func TestRepliesFromBeforePossibleFailoverAreIgnored(t *testing.T) {
 func TestProbeWithDifferentClockDistrustsGrants(t *testing.T) {
 	m, l, g := newVerified(t)
 	s, sl := m.Servers[0], l.line.slot
-	o := &op{kind: opProbe, target: sl, Attempt: server.Attempt{Sent: time.Now(), Cmd: pipeline.NewCommand()}}
+	o := &op{kind: opProbe, target: sl, Sent: time.Now(), Cmd: pipeline.NewCommand()}
 	o.Cmd.SetVal([]any{int64(1), "3605", "0"}) // 5 s ahead
 	awaitTick()
 	m.onProbeReply(o, s, nil, time.Now())
@@ -339,7 +338,7 @@ func TestGrantOfChosenValueIsConfirmedIfARecheckOvertookIt(t *testing.T) {
 		"by an own release": func(m *Backend, l *ticket, g protocol.Grant) {
 			o := &op{
 				kind: opRelease, ticket: m.orphan(lock.Orphan{Key: "key", Value: "another"}),
-				Attempt: server.Attempt{Cmd: pipeline.NewCommand()},
+				Cmd: pipeline.NewCommand(),
 			}
 			o.Cmd.SetVal([]any{int64(3), "3600", "1000", "7", int64(2), l.Value})
 			m.onReleaseReply(o, nil, time.Now())
@@ -381,7 +380,7 @@ func TestLockIsLostOnlyIfTheKeyWasSeenLostAfterTheGrant(t *testing.T) {
 			began := m.Servers[0].Clock.Local(time.Hour) // derived from the known clock, or the reply would seem to be another server's
 			o := &op{
 				kind: opAcquire, ticket: l, acquire: acquireJoin,
-				Attempt: server.Attempt{Sent: began, Cmd: pipeline.NewCommand()},
+				Sent: began, Cmd: pipeline.NewCommand(),
 			}
 			at := (g.Server + after).Microseconds()
 			reply := []any{int64(0), fmt.Sprint(at / 1e6), fmt.Sprint(at % 1e6), int64(1000), "another", "", fmt.Sprint(at), int64(1), "1000"}

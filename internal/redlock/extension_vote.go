@@ -33,7 +33,7 @@ func (be *Backend) voteOnExtension(ext *extension) *vote {
 		v.ops[i] = &op{
 			kind: opNodeExtend, candidate: ext.candidate, vote: v, node: i,
 			goesFirst: ext.candidate.ballot.nodes[i].op == nil && !ext.isCheck,
-			Attempt:   server.Attempt{Hedge: &server.Hedge{Copies: 1}},
+			Hedge:     &server.Hedge{Copies: 1},
 		}
 		if !ext.candidate.ballot.isHeldOn(i) {
 			v.Answers[i] = quorum.Answer{Verdict: protocol.None, Err: errNotOnNode}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -396,9 +397,7 @@ func (p *pair) info(ctx context.Context, i int) (map[string]string, error) {
 	}
 	all := make(map[string]string)
 	for _, section := range sections {
-		for name, value := range section {
-			all[name] = value
-		}
+		maps.Copy(all, section)
 	}
 	return all, nil
 }

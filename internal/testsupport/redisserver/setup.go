@@ -20,7 +20,7 @@ func prepare(o Options, name string, args ...string) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Server{Options: Options{Dir: dir, Args: args, Env: o.Env}, Addr: addr}, nil
+	return &Server{Dir: dir, Args: args, Env: o.Env, Addr: addr}, nil
 }
 
 func killAll(servers []*Server) {

@@ -116,7 +116,7 @@ func newHolder(log *databaseLog, token int64, steps ...string) *holder {
 				if tx == nil {
 					tx, h.err = log.begin()
 				}
-				for _, part := range strings.Fields(steps[0]) {
+				for part := range strings.FieldsSeq(steps[0]) {
 					if h.err == nil {
 						h.err = h.take(part, log, tx)
 					}

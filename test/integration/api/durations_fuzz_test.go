@@ -156,8 +156,7 @@ func checkRenewal(t *testing.T, b *counted, ttl, maxHold time.Duration) {
 	require.NoError(t, harness.Soon(t, l).Err)
 	granted, valid := lease(ttl)
 	for range 7 {
-		time.Sleep(granted / 4)
-		synctest.Wait()
+		synctest.Sleep(granted / 4)
 		held := time.Since(start)
 		if held < min(valid, maxHold-maxHold/100) {
 			require.NoError(t, l.Err(), "lost after %v", held)

@@ -133,8 +133,7 @@ func TestLossIsLoggedEvenIfNobodyChecks(t *testing.T) {
 		require.NoError(t, released.Unlock())
 		time.Sleep(time.Until(l.ValidUntil()) - 10*time.Millisecond)
 		require.Empty(t, log.String())
-		time.Sleep(10 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Millisecond)
 		require.Contains(t, log.String(), "lock lost")
 		require.Equal(t, 1, strings.Count(log.String(), "\n"))
 		require.NoError(t, m.Close())
@@ -161,8 +160,7 @@ func TestLossesOfManyLocksAreSignalledInTime(t *testing.T) {
 			kept = append(kept, l)
 		}
 		for range 250 {
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			now := time.Now()
 			for _, l := range kept {
 				if lost := harness.IsClosed(l.Done()); lost != !now.Before(l.ValidUntil().Add(-harness.LossMargin)) {

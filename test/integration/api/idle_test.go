@@ -84,8 +84,7 @@ func TestIdleManagerIsGarbage(t *testing.T) {
 					c.use(t, m, b.Manager)
 					return weak.Make(logger)
 				}()
-				time.Sleep(restsWithin - time.Second) // between two checks of the restart guard
-				synctest.Wait()
+				synctest.Sleep(restsWithin - time.Second) // between two checks of the restart guard
 				require.Empty(t, b.Server.PubSubChannels(""))
 				runtime.GC()
 				require.Nil(t, kept.Value())

@@ -186,8 +186,7 @@ func TestRenewalsShareARoundTrip(t *testing.T) {
 			}
 			return next(ctx, cmds)
 		}))
-		time.Sleep(26 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(26 * time.Second)
 		require.LessOrEqual(t, pipelines.Load(), int32(4))
 		require.GreaterOrEqual(t, pipelines.Load(), int32(2))
 	})
@@ -320,8 +319,7 @@ func TestExpiredGrantIsNotASuccess(t *testing.T) {
 		// A copy of the request waits for a connection that takes 2 s to set up, and may take
 		// the key 1 s from now, for nobody. It is removed as soon as that is known.
 		for range 30 {
-			time.Sleep(100 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(100 * time.Millisecond)
 			require.False(t, b.Server.Exists("key"))
 		}
 	})

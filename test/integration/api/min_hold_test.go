@@ -145,8 +145,7 @@ func TestMinHoldOfALostLock(t *testing.T) {
 		require.ErrorIs(t, l.Unlock(), redislock.ErrLost)
 		synctest.Wait()
 		require.True(t, b.Server.Exists("key"))
-		time.Sleep(time.Until(start.Add(100 * time.Second)))
-		synctest.Wait()
+		synctest.Sleep(time.Until(start.Add(100 * time.Second)))
 		require.False(t, b.Server.Exists("key"))
 	})
 }

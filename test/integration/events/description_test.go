@@ -1,6 +1,7 @@
 package events
 
 import (
+	"maps"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -112,9 +113,7 @@ func TestLongHoldShowsItsAgeAndToken(t *testing.T) {
 			return all[1:2]
 		},
 	}
-	for name, hold := range waysToHold {
-		ways[name] = hold
-	}
+	maps.Copy(ways, waysToHold)
 	for name, hold := range ways {
 		t.Run(name, func(t *testing.T) {
 			harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {

@@ -58,7 +58,7 @@ func (q *QuorumBubble) Process(opts ...redislock.Option) *QuorumProcess {
 	p := new(QuorumProcess)
 	var clients []redis.UniversalClient
 	for i, server := range q.Servers {
-		w := &Way{Bubble: Bubble{Server: server}, fates: make(map[string][]Fate)}
+		w := &Way{Server: server, fates: make(map[string][]Fate)}
 		w.Client = redis.NewClient(w.ClientOptions(i))
 		w.Client.AddHook(Tracing(q.t))
 		w.Client.AddHook(PipelineHook(w.pass))

@@ -74,8 +74,7 @@ func hurt(processes []*Bubble, random *rand.Rand, end time.Time, every, deaf int
 // RequireAllOver waits until what nobody could clear away has ended, and checks that nothing is left.
 func RequireAllOver(t *testing.T, processes []*Bubble, seed uint64) {
 	t.Helper()
-	time.Sleep(3 * time.Minute)
-	synctest.Wait()
+	synctest.Sleep(3 * time.Minute)
 	require.Equal(t, []string{protocol.FenceKey}, processes[0].Keys(), "seed %d", seed)
 	for _, p := range processes {
 		s := p.Manager.Stats()

@@ -47,8 +47,7 @@ func reenterLocalHandover(t *testing.T, b *harness.Bubble, turn int, ttl, way ti
 
 	both := []*redislock.Lock{outer, inner}
 	require.NoError(t, both[first].Unlock())
-	time.Sleep(time.Second / 2)
-	synctest.Wait()
+	synctest.Sleep(time.Second / 2)
 	require.NoError(t, both[1-first].Err())
 	require.False(t, harness.IsClosed(rest[0].Settled()), "two callers hold the key")
 	require.NoError(t, both[1-first].Unlock())

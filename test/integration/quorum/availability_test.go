@@ -73,8 +73,7 @@ func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
 			_, err := p.TryLock(ctx, "key", ttl)
 			result <- err
 		}()
-		time.Sleep(far)
-		synctest.Wait()
+		synctest.Sleep(far)
 		return result
 	}
 	requireFarNodeDecides := func(t *testing.T, q *harness.QuorumBubble, result <-chan error) {
@@ -88,8 +87,7 @@ func TestQuorumSplitVoteIsRepeatedWithoutTheFarNode(t *testing.T) {
 			result := split(t, q, ttl)
 			for range 29 {
 				q.Servers[0].SetTTL("key", ttl) // the rival votes again
-				time.Sleep(10 * time.Millisecond)
-				synctest.Wait()
+				synctest.Sleep(10 * time.Millisecond)
 				require.False(t, q.Servers[1].Exists("key"), "the try keeps the rival from a near node")
 			}
 			q.Servers[2].Del("key")

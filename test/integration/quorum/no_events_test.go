@@ -121,8 +121,7 @@ func TestWaiterCalmsDownBehindTheSuccessorOfACrashedHolder(t *testing.T) {
 				}
 				harness.Acquire(t, a, "key", time.Hour)
 				waiter := q.Process().Lock(ctx, "key", time.Hour)
-				time.Sleep(2 * time.Second)
-				synctest.Wait()
+				synctest.Sleep(2 * time.Second)
 				for _, server := range q.Servers {
 					require.NoError(t, server.Set("key", value))
 				}
@@ -145,8 +144,7 @@ func TestQuorumHolderOfADeletedKeyIsTold(t *testing.T) {
 		first := harness.Acquire(t, a, "key", time.Hour)
 		time.Sleep(5 * time.Second)
 		next := q.Process().Lock(ctx, "key", time.Hour)
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		deleteEverywhere(q, "key")
 		harness.RequireTakesAtMost(t, 500*time.Millisecond, func() { require.NoError(t, next.Wait().Err) })
 		harness.RequireTakesAtMost(t, 10*time.Millisecond, func() { <-first.Done() })
@@ -173,8 +171,7 @@ func TestWaiterPollsUnlessTheHolderIsKnownToAnnounce(t *testing.T) {
 			holder := harness.Acquire(t, a, key, time.Hour)
 			defer holder.Unlock()
 			next := b.Lock(ctx, key, time.Hour, redislock.WithWaitTimeout(800*time.Millisecond))
-			time.Sleep(600 * time.Millisecond)
-			synctest.Wait()
+			synctest.Sleep(600 * time.Millisecond)
 			free(holder)
 			harness.Serve(t, next)
 			return votes.Load()
@@ -194,8 +191,7 @@ func TestBusyManagerYieldsAfterAnotherProgramHeldTheKey(t *testing.T) {
 		}
 		m := q.Process()
 		first, second := m.Lock(ctx, "key", time.Hour), m.Lock(ctx, "key", time.Hour)
-		time.Sleep(100 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(100 * time.Millisecond)
 		deleteEverywhere(q, "key")
 		require.NoError(t, first.Wait().Err)
 		time.Sleep(50 * time.Millisecond)

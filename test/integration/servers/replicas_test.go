@@ -206,7 +206,7 @@ func TestInterruptedReplicaWaitIsRetried(t *testing.T) {
 	ended := 0
 	harness.Eventually(t, "the key is handed over", func() bool { return client.Get(ctx, "key").Val() == next.Value() })
 	harness.Eventually(t, "WAITs are ended", func() bool {
-		for _, line := range strings.Split(client.ClientList(ctx).Val(), "\n") {
+		for line := range strings.SplitSeq(client.ClientList(ctx).Val(), "\n") {
 			id, _, _ := strings.Cut(strings.TrimPrefix(line, "id="), " ")
 			if strings.Contains(line, "cmd=wait") && client.Do(ctx, "client", "unblock", id, "error").Val() == int64(1) {
 				ended++

@@ -258,8 +258,7 @@ func (g *graph) work(m *redislock.LockManager, seed uint64, id, keys, ring int, 
 			l, err := m.Acquire(within, key, time.Minute, redislock.WithAutoRenew(redislock.UntilUnlock))
 			cancel()
 			waited()
-			var found *redislock.DeadlockError
-			if errors.As(err, &found) {
+			if found, ok := errors.AsType[*redislock.DeadlockError](err); ok {
 				f := finding{Session: id}
 				for _, edge := range found.Cycle {
 					f.Circle = append(f.Circle, edge.Key)

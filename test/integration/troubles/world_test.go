@@ -187,8 +187,7 @@ func (w *world) end() {
 			c.cut()
 		})
 	}
-	time.Sleep(time.Minute)
-	synctest.Wait()
+	synctest.Sleep(time.Minute)
 	for _, store := range w.servers.stores {
 		store.Close()
 	}
