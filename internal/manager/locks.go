@@ -28,9 +28,12 @@ const (
 	// maxValueLen is how much of a value is read to decide whether it is an owner value.
 	maxValueLen = 128
 
-	// awayTimeout is how long a scan waits for one of several servers that was unavailable in its latest scan. A page
+	// awayTimeout is how long a scan waits for one of several servers that has just been unavailable. A page
 	// scans again and again, and a dead server would make the locks of the others stale each time.
 	awayTimeout = time.Second
+
+	// awayMemory is how long that lasts. A far server may be back, and need more time.
+	awayMemory = time.Minute
 )
 
 // Locks yields, in no order, the taken keys that match the pattern after the manager's prefix.
@@ -69,7 +72,7 @@ func (w *listing) scanAll(pattern string) {
 		for cursor, first := "0", true; first || cursor != "0"; first = false {
 			page, err := w.scan(sender, cursor, pattern, w.timeoutFor(i))
 			if err != nil && len(servers) > 1 && server.IsUnavailable(err) {
-				w.m.away.Store(i, true)
+				w.m.away.LoadOrStore(i, time.Now())
 			} else {
 				w.m.away.Delete(i)
 			}
@@ -89,9 +92,10 @@ func (w *listing) scanAll(pattern string) {
 
 // timeoutFor returns how long a step waits for the server with that index.
 func (w *listing) timeoutFor(i int) time.Duration {
-	if _, away := w.m.away.Load(i); away {
+	if since, away := w.m.away.Load(i); away && time.Since(since.(time.Time)) < awayMemory {
 		return awayTimeout
 	}
+	w.m.away.Delete(i)
 	return calls.DefaultTimeout
 }
 

@@ -43,6 +43,9 @@ func TestLocksWaitsLongForAHangingNodeOnlyOnce(t *testing.T) {
 				require.True(t, ok)
 				require.Equal(t, &redislock.ScanError{Server: 2, Servers: 3, Quorum: true, Err: failure.Err}, failure)
 			}
+			time.Sleep(time.Minute)
+			took, _ := scan()
+			require.InDelta(t, 10*time.Second, took, float64(100*time.Millisecond), "a far node would never be scanned again")
 			p.Ways[1].Frozen.Store(false)
 			time.Sleep(time.Minute)
 			_, failures := scan()
