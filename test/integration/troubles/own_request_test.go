@@ -70,6 +70,25 @@ func TestTryWithAChosenValueGetsPastASilentConnection(t *testing.T) {
 	}
 }
 
+// The first request is only late, and takes the key after the lock of the second has been released.
+func TestLateRequestWithAChosenValueIsUndone(t *testing.T) {
+	const key = "{a}job"
+	for _, kind := range topologies {
+		t.Run(string(kind), func(t *testing.T) {
+			eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
+				settle()
+				w.own.network.roundTrip.Store(int64(9 * time.Second)) // for the requests that are written now
+				time.AfterFunc(10*time.Millisecond, func() { w.own.network.roundTrip.Store(int64(usualRoundTrip)) })
+				began := time.Now()
+				require.NoError(t, w.own.Do(w.ctx, key, ttl, nothing, redislock.WithValue("mine")))
+				require.Less(t, time.Since(began), 4500*time.Millisecond, "the first request has not been overtaken")
+				time.Sleep(patience)
+				require.Zero(t, w.servers.having(key))
+			})
+		})
+	}
+}
+
 func TestManagerHasANameAfterRedisHasLostItsData(t *testing.T) {
 	for _, kind := range topologies {
 		for name, times := range map[string]struct{ idle, held time.Duration }{
