@@ -267,3 +267,33 @@ func TestVerdictOfALeaderWhoseNextCampaignFails(t *testing.T) {
 		require.Equal(t, failed, verdictOf(err), err)
 	})
 }
+
+// Between two of a manager's own holders, its waiters have only a request in flight. That is no outage.
+func TestVerdictOnAKeyThatOneManagerKeepsBusy(t *testing.T) {
+	for _, kind := range topologies {
+		for name, opts := range map[string][]redislock.Option{"default": nil, "polling": {redislock.WithPolling(50 * time.Millisecond)}} {
+			t.Run(fmt.Sprint(kind, "/", name), func(t *testing.T) {
+				eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
+					m, err := w.own.newManager(opts...)
+					require.NoError(t, err)
+					defer m.Close()
+					w.own.network.roundTrip.Store(int64(30 * time.Millisecond))
+					require.NoError(t, m.Do(w.ctx, "{a}earlier", ttl, nothing))
+					var results []func() error
+					for range 60 {
+						results = append(results, (&scene{world: w}).start(func() error {
+							ctx, cancel := context.WithTimeout(w.ctx, 400*time.Millisecond)
+							defer cancel()
+							return m.Do(ctx, "{a}key", ttl, nothing)
+						}))
+						time.Sleep(7 * time.Millisecond)
+					}
+					for _, result := range results {
+						err := result()
+						assert.Contains(t, []verdict{done, taken}, verdictOf(err), err)
+					}
+				})
+			})
+		}
+	}
+}
