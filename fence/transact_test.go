@@ -68,23 +68,21 @@ func withLocks(t *testing.T, test func(*testing.T, *redislocktest.Manager)) {
 	synctest.Test(t, func(t *testing.T) { test(t, redislocktest.New(t)) })
 }
 
-func TestTransactChecksTheKeysOfNestedLocksInOrder(t *testing.T) {
+func TestTransactChecksTheKeysOfItsLockInOrder(t *testing.T) {
 	withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
-		ctx, _ := under(t, ctx, locks, "d", "b")
-		ctx, _ = under(t, ctx, locks, "e", "a", "c")
+		ctx, _ := under(t, ctx, locks, "e", "a", "c")
 		var tx recordedTx
 		require.NoError(t, locks.Semaphore("permits", 2).Do(ctx, 1, time.Minute, func(ctx context.Context) error {
 			return tx.run(ctx, nothing)
 		}))
-		require.Equal(t, []string{"a", "b", "c", "d", "e", "commit"}, tx.steps)
+		require.Equal(t, []string{"a", "c", "e", "commit"}, tx.steps)
 	})
 }
 
-func TestTransactIsAbortedByTheLossOfAnyOfItsLocks(t *testing.T) {
-	for _, key := range []string{"inner", "outer"} {
+func TestTransactIsAbortedByTheLossOfAnyOfItsKeys(t *testing.T) {
+	for _, key := range []string{"first", "second"} {
 		withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
-			ctx, _ := under(t, ctx, locks, "outer")
-			ctx, _ = under(t, ctx, locks, "inner")
+			ctx, _ := under(t, ctx, locks, "first", "second")
 			var tx, next recordedTx
 			err := tx.run(ctx, func() error {
 				locks.Lose(key)
@@ -94,7 +92,7 @@ func TestTransactIsAbortedByTheLossOfAnyOfItsLocks(t *testing.T) {
 			require.ErrorIs(t, err, redislock.ErrLost)
 			require.ErrorIs(t, err, sql.ErrTxDone)
 			require.ErrorContains(t, err, key)
-			require.Equal(t, []string{"inner", "outer", "rollback"}, tx.steps)
+			require.Equal(t, []string{"first", "second", "rollback"}, tx.steps)
 
 			require.ErrorIs(t, next.run(ctx, nothing), redislock.ErrLost)
 			require.Nil(t, next.life, "no transaction begins")
@@ -102,23 +100,19 @@ func TestTransactIsAbortedByTheLossOfAnyOfItsLocks(t *testing.T) {
 	}
 }
 
-func TestTransactOfABackgroundJobOutlivesItsCallersLock(t *testing.T) {
+// An outer lock may be a middleware's, a reader's, or that of a background job's caller. Its row would make unrelated
+// transactions take turns, and its loss would refuse them.
+func TestTransactLeavesOuterLocksAlone(t *testing.T) {
 	withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
 		ctx, caller := under(t, ctx, locks, "caller")
 		ctx, job := under(t, locks.Session(ctx), locks, "job")
-		during := recordedTx{onCheck: func(key string) error {
-			if key == "job" {
-				return nil
-			}
-			require.NoError(t, caller.Unlock())
-			synctest.Wait()
-			return &fence.StaleError{Resource: key}
-		}}
-		require.NoError(t, during.run(ctx, nothing))
-
-		var after, released recordedTx
-		require.NoError(t, after.run(ctx, nothing))
-		require.Equal(t, []string{"job", "commit"}, after.steps)
+		var during, released recordedTx
+		require.NoError(t, during.run(ctx, func() error {
+			locks.Lose("caller")
+			<-caller.Done()
+			return nil
+		}))
+		require.Equal(t, []string{"job", "commit"}, during.steps)
 
 		require.NoError(t, job.Unlock())
 		require.ErrorIs(t, released.run(ctx, nothing), redislock.ErrReleased)
@@ -150,7 +144,9 @@ func TestTransactNamesWhatEndedItsWaitForAConnection(t *testing.T) {
 		fn := func(context.Context, *recordedTx) error { return errors.New("has run") }
 		brief, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		require.ErrorIs(t, fence.TransactWith(brief, wait, fn), context.DeadlineExceeded)
+		err := fence.TransactWith(brief, wait, fn)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, context.Canceled)
 		require.ErrorIs(t, fence.TransactWith(ctx, wait, fn), redislock.ErrLost)
 	})
 }
