@@ -198,10 +198,11 @@ func TestOnceCallsGetAFewTimes(t *testing.T) {
 	for name, c := range map[string]struct {
 		storedBy, loads int64 // which load stores the value, if any; how many there are
 		blocked         bool  // the callers time out one after another
+		gets            int
 	}{
-		"nothing is stored":  {loads: callers},
-		"a late load stores": {storedBy: 5, loads: 5},
-		"loaders give up":    {blocked: true},
+		"nothing is stored":  {loads: callers, gets: 3},
+		"a late load stores": {storedBy: 5, loads: 5, gets: 3},
+		"loaders give up":    {blocked: true, gets: 10}, // whenever the wait has grown by a quarter
 	} {
 		t.Run(name, func(t *testing.T) {
 			onEachBackend(t, func(t *testing.T, p pair) {
@@ -222,7 +223,7 @@ func TestOnceCallsGetAFewTimes(t *testing.T) {
 						_, err := redislock.Once(ctx, p.own, "entry", time.Second, get, load, redislock.WithWaitTimeout(time.Duration(i+10)*time.Second))
 						assert.Equal(t, c.blocked, err != nil, err)
 						assert.NotErrorIs(t, err, redislock.ErrQueueFull, "only one caller requests the key")
-						assert.LessOrEqual(t, gets, 4)
+						assert.LessOrEqual(t, gets, c.gets)
 					})
 					synctest.Wait()
 				}
@@ -232,4 +233,57 @@ func TestOnceCallsGetAFewTimes(t *testing.T) {
 			}, redislock.WithMaxQueue(1))
 		})
 	}
+}
+
+// Another process has stored the value, and keeps the key.
+func TestOnceFindsAValueBehindATakenKey(t *testing.T) {
+	for name, c := range map[string]struct {
+		deadline time.Duration
+		opts     []redislock.LockOption
+		served   int64
+	}{
+		"deadline": {time.Second, nil, 9}, // all but the one that requests the key
+		"timeout":  {time.Hour, []redislock.LockOption{redislock.WithWaitTimeout(time.Second)}, 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onEachBackend(t, func(t *testing.T, p pair) {
+				defer harness.Acquire(t, p.other, "entry", time.Hour).Unlock()
+				storedAt := time.Now().Add(time.Second / 2)
+				get := func(context.Context) (int, bool, error) { return 1, time.Now().After(storedAt), nil }
+				var served atomic.Int64
+				var all sync.WaitGroup
+				for range 10 {
+					all.Go(func() {
+						ctx, cancel := context.WithTimeout(ctx, c.deadline)
+						defer cancel()
+						value, _ := redislock.Once(ctx, p.own, "entry", time.Second, get, func(context.Context) (int, error) { return 0, nil }, c.opts...)
+						served.Add(int64(value))
+					})
+					time.Sleep(10 * time.Millisecond)
+				}
+				all.Wait()
+				require.Equal(t, c.served, served.Load())
+			})
+		})
+	}
+}
+
+// One key covers all entries of an origin.
+func TestOnceReadsTheEntriesOfOneKeySideBySide(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		const entries, callers = 5, 200
+		var stored [entries]atomic.Bool
+		var all sync.WaitGroup
+		for i := range callers {
+			all.Go(func() {
+				entry := &stored[i%entries]
+				_, err := redislock.Once(ctx, b.Manager, "origin", time.Second,
+					func(context.Context) (int, bool, error) { time.Sleep(time.Millisecond); return 0, entry.Load(), nil },
+					func(context.Context) (int, error) { entry.Store(true); return 0, nil })
+				assert.NoError(t, err)
+			})
+		}
+		all.Wait()
+		require.LessOrEqual(t, b.Manager.Stats().Acquired, uint64(2*entries))
+	})
 }
