@@ -453,7 +453,7 @@ func TestFailedWAITIsAnError(t *testing.T) {
 			return err
 		}))
 		r := m.Lock(ctx, "key", time.Hour).Wait()
-		require.ErrorIs(t, r.Err, redislock.ErrNotAcquired)
+		require.NotErrorIs(t, r.Err, redislock.ErrNotAcquired, "nobody else has the key")
 		require.ErrorContains(t, r.Err, "WAIT")
 		synctest.Wait()
 		require.False(t, b.Server.Exists("key"))
