@@ -70,7 +70,9 @@ type Reading struct {
 	// Busy is for how long the reading has kept Redis busy. It is less than Took if it has waited for a dead server.
 	Busy time.Duration
 
-	Gaps
+	// These are the fields of [Gaps].
+	Err, Away error
+	Outage    bool
 }
 
 // A Survey keeps state from one reading to the next. The zero value is ready to use. A Survey is not safe for
@@ -158,7 +160,8 @@ func (s *Survey) Read(ctx context.Context, m *redislock.LockManager, pattern str
 		r.Locks = append(r.Locks, l)
 	}
 	markLeaders(ctx, m, r.Locks, holders)
-	r.At, r.Gaps = time.Now(), GapsOf(ctx, failures, len(r.Locks))
+	gaps := GapsOf(ctx, failures, len(r.Locks))
+	r.At, r.Err, r.Away, r.Outage = time.Now(), gaps.Err, gaps.Away, gaps.Outage
 	r.Took, r.WaitingUnknown = r.At.Sub(began), !m.SeesWaiters() || r.Err != nil
 	if waited == 0 {
 		s.busy = r.Took
