@@ -9,7 +9,7 @@ require (
 	github.com/mattn/go-runewidth v0.0.35
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270108190737-f7472e42b17c
-	github.com/redislock/redislock/ui v0.0.0-20270108125718-10264e75e7a5
+	github.com/redislock/redislock/ui v0.0.0-20270108190741-b927ce035428
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
 	github.com/stretchr/testify v1.12.1
