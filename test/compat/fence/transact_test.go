@@ -102,9 +102,7 @@ func TestTransactRefusesAHolderThatWasPausedBeforeIt(t *testing.T) {
 		err := elsewhere.Do(ctx, l.name, time.Hour, func(ctx context.Context) error {
 			require.NoError(t, l.transact(ctx, l.enter(1)))
 			require.NoError(t, l.hold(l.enter(2)))
-			return elsewhere.Do(ctx, l.name+" inner", time.Hour, func(ctx context.Context) error { // its token is not stale
-				return l.transact(ctx, func(context.Context, func(string) error) error { return errors.New("has run") })
-			})
+			return l.transact(ctx, func(context.Context, func(string) error) error { return errors.New("has run") })
 		})
 		require.ErrorIs(t, err, fence.ErrStale)
 		l.requireEntries(1, 2)
