@@ -163,7 +163,7 @@ var bsmRows = rows{
 		require.ErrorIs(t, err, bsm.ErrNotObtained)
 		require.ErrorIs(t, err, context.Canceled)
 		err = errOf(w.locks.Acquire(w.shortly(), key, ttl))
-		require.NotErrorIs(t, err, redislock.ErrNotAcquired)
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	},
 	"redislock.ErrNotObtained from Refresh": func(t *testing.T, w *world) {
