@@ -68,6 +68,8 @@ func (m *mix) checkVerdict(c *claim, err error) {
 	case is(redislock.ErrUnavailable), is(redislock.ErrLost), is(redislock.ErrQueueFull):
 	case err == redislock.ErrNotAcquired: //nolint:errorlint // it stands for the false and nil of TryDo
 	case strings.Contains(err.Error(), "the key is crowded"): // its turn was passed on
+	case len(c.keys) > 1 && !held && is(redislock.ErrNotAcquired) && m.hadRival(c, c.keys...):
+		// It has waited for an earlier key, and its overtime has ended before a later one was answered.
 	case is(redislock.ErrNotAcquired) && !held:
 		wrong = "that others have a key that was never found taken"
 	case !is(redislock.ErrNotAcquired) && held && is(context.DeadlineExceeded):
@@ -83,8 +85,13 @@ func (m *mix) wantedByAnother(c *claim, key string) bool {
 	if !slices.Contains(c.keys, key) {
 		return false
 	}
-	return !m.calm(c.called, c.answered) || slices.ContainsFunc(m.claims, func(other *claim) bool {
-		return other != c && other.called <= c.answered && slices.Contains(other.keys, key)
+	return !m.calm(c.called, c.answered) || m.hadRival(c, key)
+}
+
+// hadRival reports whether another claim has asked for one of the keys before c's answer.
+func (m *mix) hadRival(c *claim, keys ...string) bool {
+	return slices.ContainsFunc(m.claims, func(other *claim) bool {
+		return other != c && other.called <= c.answered && slices.ContainsFunc(keys, func(key string) bool { return slices.Contains(other.keys, key) })
 	})
 }
 
