@@ -32,6 +32,7 @@ func TestRegressionMixes(t *testing.T) {
 		1799097229, // a slot's moves refused the cleanup of a campaign until the lease of its grant was over
 		1799116280, // a failover brought back a key whose expiry had been judged already
 		1799147154, // ReleaseValue freed a key between a claim's SET and its token
+		100,        // a quorum called a free key taken, as releases of its chosen value were unanswered
 		1799175996, // a break and a reader fell between a claim's SET and its stalled INCRBY
 	} {
 		scenario(playMix).passes(t, "TestMixes", seed)
