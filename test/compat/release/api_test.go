@@ -27,7 +27,7 @@ var wantedBreaks = map[string][]string{
 	rootPath: {
 		"KeyspaceAuto: value changed from 0 to 3", "KeyspacePassive: value changed from 3 to 0",
 		fmt.Sprintf("Once: changed from %[1]s) (T, error) to %[1]s, ...LockOption) (T, error)",
-			"func(context.Context, *LockManager, string, time.Duration, func(context.Context) (value T, found bool, err error), func(context.Context) (T, error)"),
+			"func[T any](context.Context, *LockManager, string, time.Duration, func(context.Context) (value T, found bool, err error), func(context.Context) (T, error)"),
 	},
 	rootPath + "/adapters/goose": {
 		fmt.Sprintf("New: changed from %[1]s github.com/pressly/goose/v3/lock.Locker to %[1]s *Lock",
