@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/errs"
 )
 
 // This file checks what an error says against what has happened. checkAnswer asks whether a call may fail at all.
@@ -69,8 +68,8 @@ func (m *mix) checkVerdict(c *claim, err error) {
 	case is(redislock.ErrUnavailable), is(redislock.ErrLost), is(redislock.ErrQueueFull):
 	case err == redislock.ErrNotAcquired: //nolint:errorlint // it stands for the false and nil of TryDo
 	case strings.Contains(err.Error(), "the key is crowded"): // its turn was passed on
-	case !m.calm(c.called, c.answered) && (is(errs.ErrLate) || strings.Contains(err.Error(), "times a key was lost")):
-		// It has had its keys, but too late: see "What an error says" in docs/guarantees.md.
+	case !m.calm(c.called, c.answered) && strings.Contains(err.Error(), "times a key was lost"):
+		// It has had some of its keys: see "What an error says" in docs/guarantees.md.
 	case len(c.keys) > 1 && !held && is(redislock.ErrNotAcquired) && m.hadRival(c, c.keys...):
 		// It has waited for an earlier key, and its overtime has ended before a later one was answered.
 	case is(redislock.ErrNotAcquired) && !held:

@@ -129,3 +129,13 @@ func TestWrongPasswordIsNoTakenKey(t *testing.T) {
 		})
 	}
 }
+
+// The key is free, but each grant takes longer than the lease lasts.
+func TestGrantThatComesTooLateIsNoTakenKey(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		b.Delay.Store(int64(50 * time.Millisecond))
+		_, err := b.Manager.Acquire(ctx, "key", 10*time.Millisecond)
+		require.ErrorContains(t, err, "the lease had run out when the grant arrived")
+		requireUnavailable(t, true, err)
+	})
+}
