@@ -55,7 +55,7 @@ func TestRatioIsOfTheMediansAndItsRangeOfTheRounds(t *testing.T) {
 		measured("x", "a", 3, "pairs/s", 60), // b failed
 		{Scenario: "x", Peer: "b", Round: 3, Failure: "hangs", Figures: figures{"pairs/s": 1000}},
 	}
-	require.Equal(t, summary{75.0 / 30, 2, 3, 3}, s.ratio("x", "a", "b", "pairs/s"))
+	require.Equal(t, summary{90.0 / 30, 2, 3, 3}, s.ratio("x", "a", "b", "pairs/s"), "the last round counts for neither")
 	require.Equal(t, 3, s.of("x", "b", "pairs/s").rounds)
 	require.Equal(t, "a", s.best("x", "pairs/s", "b", "a", "nobody"))
 	require.Equal(t, "", s.best("y", "pairs/s", "b", "a"))

@@ -45,11 +45,20 @@ func (b *bench) chooseHeavyRate(all []contender, dir string) error {
 // percentiles are those of the waits that are recorded.
 var percentiles = []int{25, 50, 75, 90, 95, 99}
 
+const serviceProcesses = 4
+
+func serviceLoad(rate int) load {
+	return load{rate: float64(rate), hotRate: 320, hotKeys: 4, hold: 2 * time.Millisecond}
+}
+
+// measuredSeed returns the seed of the arrivals that a round measures. The seed before it is that of the warm-up.
+func measuredSeed(round int) uint64 { return uint64(2*round + 1) }
+
 // service has requests arrive at random in 4 processes. A few keys are hot, and each lock is held for a moment.
 func service(rate int) scenario {
-	l := load{rate: float64(rate), hotRate: 320, hotKeys: 4, hold: 2 * time.Millisecond}
+	l := serviceLoad(rate)
 	return scenario{
-		name: serviceName(rate), use: use{processes: 4, ttl: ttl, arriving: true}, limit: time.Minute,
+		name: serviceName(rate), use: use{processes: serviceProcesses, ttl: ttl, arriving: true}, limit: time.Minute,
 		takes: func(c contender) bool { return queuers(c) || c.only == ofService },
 		measure: func(ctx context.Context, b *bench, _ contender, peers []peer) (figures, error) {
 			return b.endure(ctx, l, peers, serviceSpans*b.span)
@@ -62,11 +71,11 @@ const serviceSpans = 3
 
 // endure puts the peers under a load, first to warm up and then for the span.
 func (b *bench) endure(ctx context.Context, l load, peers []peer, span time.Duration) (figures, error) {
-	seed := uint64(2 * b.round)
-	if err := l.play(ctx, peers, l.plan(seed, len(peers), span/5)); err != nil {
+	seed := measuredSeed(b.round)
+	if err := l.play(ctx, peers, l.plan(seed-1, len(peers), span/5)); err != nil {
 		return nil, err
 	}
-	requests := l.plan(seed+1, len(peers), span)
+	requests := l.plan(seed, len(peers), span)
 	spent, err := b.spentOn(ctx, l, peers, requests)
 	if err != nil {
 		return nil, err

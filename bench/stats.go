@@ -76,19 +76,28 @@ func (s samples) of(scenario, peer, figure string) summary {
 	return summarize(values)
 }
 
-// ratio returns how the figures of two peers compare, a to b. Its median is the ratio of the two medians, which a reader
-// can check. Its bounds are those of the rounds' ratios.
+// ratio returns how the figures of two peers compare, a to b. Its median is the ratio of the two medians, and its bounds are
+// those of the rounds' ratios. Both come from the rounds that both peers have completed, so the median lies within the bounds.
 func (s samples) ratio(scenario, a, b, figure string) summary {
-	ratio, other := summarize(s.ratios(scenario, a, b, figure)), s.of(scenario, b, figure).median
-	if ratio.rounds == 0 || other == 0 {
-		return summary{}
+	ratio := summarize(s.ratios(scenario, a, b, figure))
+	if ratio.rounds > 0 {
+		as, bs := s.pairs(scenario, a, b, figure)
+		ratio.median = summarize(as).median / summarize(bs).median
 	}
-	ratio.median = s.of(scenario, a, figure).median / other
 	return ratio
 }
 
 // ratios returns the ratio of each round that both peers have completed, in any order.
-func (s samples) ratios(scenario, a, b, figure string) (ratios []float64) {
+func (s samples) ratios(scenario, a, b, figure string) []float64 {
+	ratios, bs := s.pairs(scenario, a, b, figure)
+	for i := range ratios {
+		ratios[i] /= bs[i]
+	}
+	return ratios
+}
+
+// pairs returns the figures of two peers in each round that both have completed. It leaves out a round in which b's is 0.
+func (s samples) pairs(scenario, a, b, figure string) (as, bs []float64) {
 	of := func(peer string) map[int]float64 {
 		values := make(map[int]float64)
 		for _, one := range s {
@@ -101,10 +110,10 @@ func (s samples) ratios(scenario, a, b, figure string) (ratios []float64) {
 	others := of(b)
 	for round, value := range of(a) {
 		if other := others[round]; other != 0 {
-			ratios = append(ratios, value/other)
+			as, bs = append(as, value), append(bs, other)
 		}
 	}
-	return ratios
+	return as, bs
 }
 
 // rounds returns the samples of a peer in a scenario.

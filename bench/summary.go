@@ -73,6 +73,10 @@ func (r *results) readme() string {
 		rows = append(rows, row)
 	}
 	d.table(head, rows)
+	if ideal := r.idealHotKey(); ideal.rounds > 0 {
+		d.text("[An ideal fair lock](bench/README.md#the-ideal-fair-lock), with one round trip for each handover, would give the hot key\n"+
+			"%s ms. That figure is computed for the same arrivals.", medianAndRange("", 1000)(func(string) summary { return ideal }))
+	}
 	return d.String()
 }
 

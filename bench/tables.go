@@ -25,7 +25,7 @@ func (d *document) targets() {
 	}
 	d.title("Targets")
 	d.text("The run reached %d of these %d targets.", met, len(rows))
-	d.text("A ratio is that of the two medians. The lowest and highest ratio within a round follow in brackets.")
+	d.text("A ratio is that of the two medians, over the rounds that both libraries completed. The lowest and highest ratio within a round follow in brackets.")
 	d.table([]string{"target", "ours", "against", "ratio", "reached"}, rows)
 }
 
