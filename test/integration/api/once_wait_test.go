@@ -287,3 +287,20 @@ func TestOnceReadsTheEntriesOfOneKeySideBySide(t *testing.T) {
 		require.LessOrEqual(t, b.Manager.Stats().Acquired, uint64(2*entries))
 	})
 }
+
+func TestOnceReturnsNoValueFromALastGetThatFails(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		harness.Acquire(t, b.Another(t).Manager, "entry", time.Hour)
+		gets := 0
+		get := func(context.Context) (int, bool, error) {
+			if gets++; gets == 1 {
+				return 0, false, nil
+			}
+			return 0, true, errors.New("the entry cannot be decoded")
+		}
+		_, err := redislock.Once(ctx, b.Manager, "entry", time.Second, get, func(context.Context) (int, error) { return 1, nil },
+			redislock.WithWaitTimeout(time.Second))
+		require.ErrorIs(t, err, redislock.ErrNotAcquired)
+		require.Equal(t, 2, gets)
+	})
+}
