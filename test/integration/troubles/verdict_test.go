@@ -297,3 +297,17 @@ func TestVerdictOnAKeyThatOneManagerKeepsBusy(t *testing.T) {
 		}
 	}
 }
+
+func TestVerdictOfAReaderBehindAnotherOnASlowRedis(t *testing.T) {
+	eachAcquisition(t, single, func(t *testing.T, w *world, _ map[string]acquisition) {
+		settle()
+		w.own.network.roundTrip.Store(int64(400 * time.Millisecond))
+		first := w.own.RLock(w.ctx, "{a}key", ttl)
+		time.Sleep(200 * time.Millisecond)
+		brief, cancel := context.WithTimeout(w.ctx, 300*time.Millisecond)
+		defer cancel()
+		err := w.own.RLock(brief, "{a}key", ttl).Wait().Err
+		require.Equal(t, unavailable, verdictOf(err), err)
+		require.NoError(t, first.Wait().Err)
+	})
+}
