@@ -89,6 +89,40 @@ func TestLateRequestWithAChosenValueIsUndone(t *testing.T) {
 	}
 }
 
+// The first request has run long ago, and only its reply is late. By then the value is the next lock's.
+func TestLateReplyLeavesTheNextLockWithAChosenValueAlone(t *testing.T) {
+	const key = "{a}job"
+	for _, kind := range topologies {
+		t.Run(string(kind), func(t *testing.T) {
+			eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
+				settle()
+				began, mine := time.Now(), redislock.WithValue("mine")
+				time.AfterFunc(usualRoundTrip/4, func() { w.own.network.roundTrip.Store(int64(9 * time.Second)) })
+				time.AfterFunc(usualRoundTrip, func() { w.own.network.roundTrip.Store(int64(usualRoundTrip)) })
+				brief, cancel := context.WithTimeout(w.ctx, 3600*time.Millisecond)
+				defer cancel()
+				first := w.own.Lock(brief, key, ttl, mine)
+				time.Sleep(time.Second)
+				require.Len(t, w.servers.stores, w.servers.having(key))
+				for _, store := range w.servers.stores {
+					require.NoError(t, store.Set(key, "another program's"))
+				}
+				require.Error(t, first.Wait().Err)
+				settle()
+				for _, store := range w.servers.stores {
+					store.Del(key)
+				}
+
+				next, err := w.other.TryLock(w.ctx, key, ttl, mine)
+				require.NoError(t, err)
+				require.Less(t, time.Since(began), 4500*time.Millisecond, "the late reply has come already")
+				time.Sleep(patience)
+				require.NoError(t, next.Unlock())
+			})
+		})
+	}
+}
+
 func TestManagerHasANameAfterRedisHasLostItsData(t *testing.T) {
 	for _, kind := range topologies {
 		for name, times := range map[string]struct{ idle, held time.Duration }{
