@@ -170,7 +170,7 @@ func TestClientAndProxyErrorsAreTransient(t *testing.T) {
 // How a connection ends depends on its kind, and on whether a read or a write meets the end first.
 func TestEveryBrokenConnectionIsAnOutage(t *testing.T) {
 	reset := os.NewSyscallError("read", syscall.ECONNRESET)
-	for _, err := range []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, reset, &net.OpError{Op: "read", Err: reset}} {
+	for _, err := range []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, reset, &net.OpError{Op: "read", Err: reset}} {
 		require.True(t, IsOutage(err), err)
 	}
 	require.False(t, IsOutage(redis.ErrClosed))
