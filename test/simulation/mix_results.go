@@ -61,6 +61,8 @@ func (m *mix) checkVerdict(c *claim, err error) {
 	switch {
 	case is(redislock.ErrUnavailable) && held:
 		wrong = "that Redis is the trouble, and who has the key"
+	case is(redislock.ErrUnavailable) && strings.Contains(err.Error(), ": MOVED "):
+		// Its latest request has failed: a client learns of a slot's move only by a request, however long ago the move was.
 	case is(redislock.ErrUnavailable) && !paused && m.calm(c.called, c.answered):
 		wrong = "that a healthy Redis is the trouble"
 	case paused && (!m.guarded || !is(redislock.ErrUnavailable)):
@@ -72,6 +74,8 @@ func (m *mix) checkVerdict(c *claim, err error) {
 		// It has had some of its keys: see "What an error says" in docs/guarantees.md.
 	case len(c.keys) > 1 && !held && is(redislock.ErrNotAcquired) && m.hadRival(c, c.keys...):
 		// It has waited for an earlier key, and its overtime has ended before a later one was answered.
+	case !held && is(redislock.ErrNotAcquired) && strings.Contains(err.Error(), "nobody has won the vote") && m.hadRival(c, c.keys...):
+		// Others have the key on some nodes.
 	case is(redislock.ErrNotAcquired) && !held:
 		wrong = "that others have a key that was never found taken"
 	case !is(redislock.ErrNotAcquired) && held && is(context.DeadlineExceeded):
