@@ -76,6 +76,8 @@ func (m *mix) checkVerdict(c *claim, err error) {
 		// It has waited for an earlier key, and its overtime has ended before a later one was answered.
 	case !held && is(redislock.ErrNotAcquired) && strings.Contains(err.Error(), "nobody has won the vote") && m.hadRival(c, c.keys...):
 		// Others have the key on some nodes.
+	case !held && is(redislock.ErrNotAcquired) && m.topology == inQuorum && m.brokenDuring(c):
+		// Its vote was won, and the key was taken away before the vote was confirmed.
 	case is(redislock.ErrNotAcquired) && !held:
 		wrong = "that others have a key that was never found taken"
 	case !is(redislock.ErrNotAcquired) && held && is(context.DeadlineExceeded):
