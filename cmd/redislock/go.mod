@@ -9,7 +9,7 @@ require (
 	github.com/mattn/go-runewidth v0.0.35
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270109023625-a230621ae4c1
-	github.com/redislock/redislock/ui v0.0.0-20270108195913-92a04e74d5a4
+	github.com/redislock/redislock/ui v0.0.0-20270109023628-cc78144422f3
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
 	github.com/stretchr/testify v1.12.1
