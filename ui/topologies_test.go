@@ -3,6 +3,7 @@ package redislockui_test
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -154,20 +155,21 @@ func TestPageFollowsASentinelFailover(t *testing.T) {
 	v := b.await(func(v view) bool { return v.Failure == "" && v.Key.Failure == "" && v.Waiting == 1 })
 	require.Equal(t, "billing", v.Rows[0].Holders[0].Owner)
 	require.False(t, v.WaitingUnknown)
+	b.mu.Lock()
+	throughFailover := slices.Clone(b.views)
+	b.mu.Unlock()
+	for _, v := range throughFailover {
+		require.False(t, v.At > 0 && v.Locks == 0, "the key was taken throughout: %+v", v)
+		require.False(t, v.Key.Free, "the key was taken throughout: %+v", v)
+	}
 
-	// Only the new master knows of this handover.
+	// Only the new master knows of this handover. The key is free for a moment if the waiter has not subscribed there yet.
 	require.NoError(t, first.Unlock())
 	require.NoError(t, waiter.Wait().Err)
 	b.await(func(v view) bool {
 		return v.Waiting == 0 && len(v.Key.Holders) == 1 && v.Key.Holders[0].Owner == "shipping" && v.Rows[0].Holders[0].Owner == "shipping"
 	})
 	b.await(func(v view) bool { return v.Failure+v.Missing+v.Away == "" && !v.PauseUnknown })
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, v := range b.views {
-		require.False(t, v.At > 0 && v.Locks == 0, "the key was taken throughout: %+v", v)
-		require.False(t, v.Key.Free, "the key was taken throughout: %+v", v)
-	}
 }
 
 // A reading waits at least a second for the node. If that counted as load, the page would rest four times as long.
