@@ -56,23 +56,17 @@ var layers = []struct {
 // onTheRoot has the packages for users that stand on the root.
 var onTheRoot = []string{"fence", "redislocktest"}
 
-// The pages on the architecture name each file by its package. In the command's table, the package begins the row.
+// The pages on the architecture name each file by its package. test/docs checks the command's, which the library's zip lacks.
 func TestFilesOfTheArchitectureAreWhereItSays(t *testing.T) {
 	file := regexp.MustCompile("`([a-z_/]+\\.go)`")
 	for _, path := range []string{"../docs/architecture.md", "README.md"} {
 		page, err := os.ReadFile(path)
 		require.NoError(t, err)
-		library, command, _ := strings.Cut(string(page), "\n## The command\n")
+		library, _, _ := strings.Cut(string(page), "\n## The command\n")
 		names := file.FindAllStringSubmatch(library, -1)
 		require.NotEmpty(t, names)
 		for _, name := range names {
 			require.FileExists(t, name[1])
-		}
-		for row := range strings.Lines(command) {
-			folder, _, _ := strings.Cut(strings.TrimPrefix(row, "| `"), "`")
-			for _, name := range file.FindAllStringSubmatch(row, -1) {
-				require.FileExists(t, "../cmd/redislock/internal/"+folder+"/"+name[1])
-			}
 		}
 	}
 }
