@@ -27,8 +27,12 @@ func suiteForeignLockers(t *testing.T, on *site) {
 	ok, err := on.tryForeign(key, "foreign", time.Hour)
 	require.NoError(t, err)
 	require.False(t, ok)
-	require.Equal(t, l.Value(), on.owner(t, key))
+	value := l.Value()
+	require.Equal(t, value, on.owner(t, key))
 	require.NoError(t, l.Unlock())
+	require.Empty(t, on.owner(t, key))
+	// A quorum's Unlock does not wait for a slow node if the others, one that is down among them, are a free majority (G13).
+	harness.Eventually(t, "no node has the lock", func() bool { return !on.anyHas(t, key, value) })
 
 	ok, err = on.tryForeign(key, "foreign", time.Hour)
 	require.NoError(t, err)
