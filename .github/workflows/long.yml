@@ -20,7 +20,7 @@ jobs:
       matrix:
         targets:
           - heavy latest
-          - cross-vet
+          - cross-vet apis
           - clients
           - servers ON="redict7 haproxy twemproxy"
           - instances deadlocks

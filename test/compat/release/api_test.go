@@ -1,6 +1,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"go/ast"
 	"go/importer"
@@ -35,9 +36,16 @@ var wantedBreaks = map[string][]string{
 	},
 }
 
-// A program that compiles with a released commit compiles with the checkout, but for wantedBreaks.
+var everyAPI = flag.Bool("every-api", false, "compare the API with every release of today's format, and not only with the previous one")
+
+// A program that compiles with a released commit compiles with the checkout, but for wantedBreaks. The previous release
+// stands for the earlier ones, as it has passed this test itself. Each further one means compiling all its modules.
 func TestAPIIsCompatible(t *testing.T) {
-	for _, commit := range format1 {
+	commits := []string{previous}
+	if *everyAPI {
+		commits = format1
+	}
+	for _, commit := range commits {
 		t.Run(commit, func(t *testing.T) { compareAPI(t, commit) })
 	}
 }

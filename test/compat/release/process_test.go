@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -49,7 +50,8 @@ func program(t *testing.T, commit string) string {
 	if commit != current {
 		tree = released(t, commit)
 	}
-	// The module of the tests names the version of SQLite, and has the checksums that the commit lacks.
+	// The module of the tests names the version of SQLite, and has the checksums that the commit lacks. With its version
+	// of x/sys too, SQLite is compiled once for all commits.
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/process")))
 	write(t, filepath.Join(dir, "go.sum"), read(t, "../../go.sum")+read(t, filepath.Join(tree, "go.sum")))
@@ -59,8 +61,9 @@ func program(t *testing.T, commit string) string {
 		tags = "format0"
 	} else {
 		const adapter folder = "adapters/idempotency"
-		edit = append(edit, "-require", adapter.path()+"@v0.0.0", "-replace", adapter.path()+"="+filepath.Join(tree, string(adapter)),
-			"-require", must(t, ".", nil, "go", "list", "-m", "-f", "{{.Path}}@{{.Version}}", "modernc.org/sqlite"))
+		edit = append(edit, "-require", adapter.path()+"@v0.0.0", "-replace", adapter.path()+"="+filepath.Join(tree, string(adapter)))
+		edit = append(edit, strings.Fields(must(t, ".", nil, "go", "list", "-m", "-f", "-require={{.Path}}@{{.Version}}",
+			"modernc.org/sqlite", "golang.org/x/sys"))...)
 	}
 	env, binary := []string{"GOWORK=off"}, filepath.Join(programsDir, commit)
 	must(t, dir, env, "go", edit...)

@@ -15,11 +15,12 @@ import (
 )
 
 // newUser returns the environment of somebody who has no checkout and an empty module cache. With -trimpath, the build
-// cache serves whatever directory that is in.
+// cache serves whatever directory that is in. The compiler's flags save time, as in the Makefile.
 func newUser(t *testing.T, proxy string) []string {
 	return []string{
 		"GOMODCACHE=" + t.TempDir(), "GOPROXY=" + proxy, "GOSUMDB=off", "GOPRIVATE=", "GONOPROXY=none", "GOWORK=off",
-		"GOFLAGS=-modcacherw -trimpath -buildvcs=false", "GOTOOLCHAIN=local", "CGO_ENABLED=0", "GIT_ALLOW_PROTOCOL=file",
+		"GOFLAGS=-modcacherw -trimpath -buildvcs=false '-gcflags=all=-dwarf=false -l' -gcflags=std=-dwarf=false -ldflags=-w",
+		"GOTOOLCHAIN=local", "CGO_ENABLED=0", "GIT_ALLOW_PROTOCOL=file",
 	}
 }
 
