@@ -20,7 +20,8 @@ jobs:
       matrix:
         targets:
           - heavy latest
-          - cross-vet apis
+          - cross-vet
+          - every-release
           - clients
           - servers ON="redict7 haproxy twemproxy"
           - instances deadlocks

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"go/ast"
 	"go/importer"
@@ -36,13 +35,11 @@ var wantedBreaks = map[string][]string{
 	},
 }
 
-var everyAPI = flag.Bool("every-api", false, "compare the API with every release of today's format, and not only with the previous one")
-
 // A program that compiles with a released commit compiles with the checkout, but for wantedBreaks. The previous release
-// stands for the earlier ones, as it has passed this test itself. Each further one means compiling all its modules.
+// can stand for the earlier ones, as it has passed this test itself.
 func TestAPIIsCompatible(t *testing.T) {
 	commits := []string{previous}
-	if *everyAPI {
+	if *everyRelease {
 		commits = format1
 	}
 	for _, commit := range commits {
@@ -59,7 +56,7 @@ func compareAPI(t *testing.T, commit string) {
 			continue
 		}
 		packages := publicPackages(t, filepath.Join(old, string(f)))
-		before, now := load(t, filepath.Join(old, string(f)), packages), load(t, r.file(f, ""), packages)
+		before, now := load(t, filepath.Join(old, string(f)), "", packages), load(t, r.file(f, ""), checkoutTags, packages)
 		for i, name := range packages {
 			wanted := func(change string) bool { return slices.Contains(wantedBreaks[name], change) }
 			assert.Empty(t, slices.DeleteFunc(breaks(before[i], now[i]), wanted), name)
@@ -74,9 +71,9 @@ func compareAPI(t *testing.T, commit string) {
 }
 
 // load returns the types of some packages of a module.
-func load(t *testing.T, dir string, packages []string) (loaded []*types.Package) {
+func load(t *testing.T, dir, tags string, packages []string) (loaded []*types.Package) {
 	exports := make(map[string]string)
-	args := append([]string{"list", "-race", "-export", "-f", "{{.ImportPath}} {{.Export}}"}, packages...)
+	args := append([]string{"list", "-race", "-tags=" + tags, "-export", "-f", "{{.ImportPath}} {{.Export}}"}, packages...)
 	for line := range strings.SplitSeq(must(t, dir, nil, "go", args...), "\n") {
 		name, file, _ := strings.Cut(line, " ")
 		exports[name] = file

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"flag"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +27,16 @@ var format1 = []string{
 
 // releases lists all of them.
 var releases = append([]string{format0}, format1...)
+
+var everyRelease = flag.Bool("every-release", false, "test against every release, which takes half an hour to compile")
+
+// tested returns those of the commits that this run tests against: the first release of each format and the previous
+// release, or all with -every-release.
+func tested(commits []string) []string {
+	return slices.DeleteFunc(slices.Clone(commits), func(commit string) bool {
+		return !*everyRelease && commit != format0 && commit != format1[0] && commit != previous
+	})
+}
 
 // patience is a time that only a hang reaches.
 const patience = time.Minute

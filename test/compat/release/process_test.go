@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,6 +16,9 @@ import (
 
 // current stands for the checkout among the commits.
 const current = "checkout"
+
+// checkoutTags are the tags of the other tests, so that the checkout is not compiled once more.
+const checkoutTags = "invariants"
 
 // programs has what program has built, by commit. They are in programsDir.
 var (
@@ -46,12 +48,11 @@ func program(t *testing.T, commit string) string {
 	if programs[commit] != "" {
 		return programs[commit]
 	}
-	tree, tags := checkout(t).dir, ""
+	tree, tags := checkout(t).dir, checkoutTags
 	if commit != current {
-		tree = released(t, commit)
+		tree, tags = released(t, commit), ""
 	}
-	// The module of the tests names the version of SQLite, and has the checksums that the commit lacks. With its version
-	// of x/sys too, SQLite is compiled once for all commits.
+	// The module of the tests names the version of SQLite, and has the checksums that the commit lacks.
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/process")))
 	write(t, filepath.Join(dir, "go.sum"), read(t, "../../go.sum")+read(t, filepath.Join(tree, "go.sum")))
@@ -61,9 +62,8 @@ func program(t *testing.T, commit string) string {
 		tags = "format0"
 	} else {
 		const adapter folder = "adapters/idempotency"
-		edit = append(edit, "-require", adapter.path()+"@v0.0.0", "-replace", adapter.path()+"="+filepath.Join(tree, string(adapter)))
-		edit = append(edit, strings.Fields(must(t, ".", nil, "go", "list", "-m", "-f", "-require={{.Path}}@{{.Version}}",
-			"modernc.org/sqlite", "golang.org/x/sys"))...)
+		edit = append(edit, "-require", adapter.path()+"@v0.0.0", "-replace", adapter.path()+"="+filepath.Join(tree, string(adapter)),
+			"-require", must(t, ".", nil, "go", "list", "-m", "-f", "{{.Path}}@{{.Version}}", "modernc.org/sqlite"))
 	}
 	env, binary := []string{"GOWORK=off"}, filepath.Join(programsDir, commit)
 	must(t, dir, env, "go", edit...)

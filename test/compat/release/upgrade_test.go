@@ -63,8 +63,8 @@ func rollOuts(from []string) (pairs [][2]string) {
 
 // Neither gets a key that the other holds, and what a waiter leaves when it is stopped blocks nobody.
 func TestEveryReleaseAndTheCheckoutExcludeEachOther(t *testing.T) {
-	build(t, releases...)
-	for _, old := range releases {
+	build(t, tested(releases)...)
+	for _, old := range tested(releases) {
 		for _, commits := range [][2]string{{old, current}, {current, old}} {
 			t.Run(commits[0]+" holds before "+commits[1], func(t *testing.T) {
 				s := newSite(t, "")
@@ -170,8 +170,8 @@ func TestMixedVersionsShareOneQueue(t *testing.T) {
 // ReleaseValue takes a key from a holder of any release, and hands it to the next waiter. The previous release is
 // notified, and the others detect the loss at the latest when they extend the lease.
 func TestReleaseValueTakesALockFromEarlierVersions(t *testing.T) {
-	build(t, releases...)
-	for _, old := range releases {
+	build(t, tested(releases)...)
+	for _, old := range tested(releases) {
 		for _, kind := range []string{"generated", "custom"} {
 			t.Run(old+"/"+kind, func(t *testing.T) {
 				// Without keyspace channels, as a holder that subscribes to its key also checks it, and so needs no notice.
@@ -222,7 +222,7 @@ func TestReleaseValueTakesALockFromEarlierVersions(t *testing.T) {
 
 // What a release has stored opens in the checkout. During a roll-out the reverse happens too.
 func TestDataStoredByEarlierVersionsIsReadable(t *testing.T) {
-	build(t, format1...)
+	build(t, tested(format1)...)
 	const want = `resumed with a higher token: true
 handle is used up: true
 limit and permits held: 3 2
@@ -235,14 +235,14 @@ fence in SQL: true <nil>
 replayed: 201 /orders/1 first answer
 another request with that key: 422
 `
-	for _, commits := range rollOuts(format1) {
+	for _, commits := range rollOuts(tested(format1)) {
 		t.Run(commits[0]+" to "+commits[1], func(t *testing.T) {
 			s, dir := newSite(t, ""), t.TempDir()
 			start(t, commits[0], s.url, "store", dir).finish(t)
 			require.Equal(t, want, start(t, commits[1], s.url, "open", dir).finish(t))
 		})
 	}
-	for _, old := range format1 {
+	for _, old := range tested(format1) {
 		s := newSite(t, "")
 		require.Equal(t, s.start(t, old, "schemas").finish(t), s.start(t, current, "schemas").finish(t),
 			"users have made the tables of %s, and test/compat/fence tries only the current ones", old)
@@ -251,7 +251,7 @@ another request with that key: 422
 
 // A release and the checkout date the restart guard's pause from one marker, so a roll-out begins no new pause.
 func TestRestartGuardKeepsItsMarkerInARollOut(t *testing.T) {
-	guarded := format1[2:] // earlier releases have the guard only in a quorum
+	guarded := tested(format1[2:]) // earlier releases have the guard only in a quorum
 	build(t, guarded...)
 	for _, commits := range rollOuts(guarded) {
 		t.Run(commits[0]+" to "+commits[1], func(t *testing.T) {
