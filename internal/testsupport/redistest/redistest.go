@@ -48,8 +48,9 @@ func NeedServer(t testing.TB) {
 	must(t, err)
 }
 
-// limit is for a test that uses a server, on a machine ever so busy.
-const limit = 5 * time.Minute
+// limit is for a test that uses a server, on a machine ever so busy. It also covers the time that the test's parallel
+// subtests wait for their turn: the suite of all topologies takes seven minutes on two slow cores.
+const limit = 15 * time.Minute
 
 // watch ends the process if the test hangs, and shows where all goroutines are.
 func watch(t testing.TB) {
