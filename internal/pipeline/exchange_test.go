@@ -160,3 +160,8 @@ func TestUnreachableNodeDoesNotHideWhatAnotherHasRun(t *testing.T) {
 	requireFailures(t, b, protocol.Unsent, protocol.Success, protocol.Empty)
 	require.True(t, b.WasWritten())
 }
+
+func TestFailedResendIsAnOutageAndMayHaveRun(t *testing.T) {
+	require.True(t, protocol.IsOutage(errResendFailed))
+	require.Equal(t, protocol.Unanswered, protocol.Classify(errResendFailed))
+}

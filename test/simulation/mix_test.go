@@ -34,6 +34,7 @@ func TestRegressionMixes(t *testing.T) {
 		1799147154, // ReleaseValue freed a key between a claim's SET and its token
 		100,        // a quorum called a free key taken, as releases of its chosen value were unanswered
 		1799175996, // a break and a reader fell between a claim's SET and its stalled INCRBY
+		1799511945, // a key was called taken, as the connection of a redirected request had failed
 	} {
 		scenario(playMix).passes(t, "TestMixes", seed)
 	}
