@@ -6,7 +6,9 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -226,32 +228,44 @@ func TestGrantInALostReply(t *testing.T) {
 }
 
 // etcd #11456: Lock returned without checking its lease again after the wait.
-// Here the message with the grant comes after the lease has ended.
+// Here the message with the grant comes after the lease has ended, or is lost with its connection.
 func TestGrantMessageThatComesTooLate(t *testing.T) {
-	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 300*time.Millisecond)
-	m, other := harness.NewManager(t, client), harness.NewManager(t, direct)
-	holder := harness.Acquire(t, other, "key", time.Minute)
-	waiter := m.Lock(ctx, "key", 200*time.Millisecond)
-	harness.AwaitWaiters(t, direct, "key", 1)
-	behind := other.Lock(ctx, "key", time.Minute)
-	harness.AwaitWaiters(t, direct, "key", 2)
-	proxy.Silent.Store(true)
-	require.NoError(t, holder.Unlock())
-	require.True(t, harness.Soon(t, behind).OK(), "the line moves on when the lease of the unreachable ends")
-	proxy.Silent.Store(false)
-	proxy.Cut()
-	time.Sleep(50 * time.Millisecond)
-	require.Equal(t, behind.Value(), direct.Get(ctx, "key").Val())
-	require.NoError(t, waiter.Err())
-	require.Zero(t, waiter.Token(), "success for a lease that had ended")
-	require.NoError(t, behind.Unlock())
-	require.NoError(t, harness.Soon(t, waiter).Err)
-	// A busy machine may have used up the short lease by now, which ends for its holder a little before ValidUntil.
-	if err := waiter.Unlock(); time.Until(waiter.ValidUntil()) > harness.LossMargin {
-		require.NoError(t, err)
+	for name, lost := range map[string]bool{"late": false, "lost": true} {
+		t.Run(name, func(t *testing.T) {
+			harness.InBubbleWithDelays(t, &harness.Bubble{}, func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {
+				other := b.Another(t)
+				holder := harness.Acquire(t, other.Manager, "key", time.Minute)
+				waiter := b.Manager.Lock(ctx, "key", 200*time.Millisecond)
+				harness.AwaitWaiters(t, other.Client, "key", 1)
+				behind := other.Manager.Lock(ctx, "key", time.Minute)
+				harness.AwaitWaiters(t, other.Client, "key", 2)
+				synctest.Wait()
+				var resume func()
+				if lost {
+					var dropped atomic.Bool
+					b.LoseMessages(t, func(channel, _ string) bool {
+						return strings.HasPrefix(channel, protocol.GrantChannel) && dropped.CompareAndSwap(false, true)
+					})
+					resume = b.Cut
+				} else {
+					resume = network.HoldIncoming(protocol.GrantChannel)
+				}
+				defer resume()
+				b.Frozen.Store(true)
+				require.NoError(t, holder.Unlock())
+				require.True(t, harness.Soon(t, behind).OK(), "the line moves on when the lease of the unreachable ends")
+				b.Frozen.Store(false)
+				resume()
+				time.Sleep(50 * time.Millisecond)
+				require.Equal(t, behind.Value(), other.Client.Get(ctx, "key").Val())
+				require.False(t, harness.IsClosed(waiter.Settled()), "an outcome for a lease that had ended")
+				require.NoError(t, behind.Unlock())
+				require.NoError(t, harness.Soon(t, waiter).Err)
+				require.NoError(t, waiter.Unlock())
+				harness.RequireClean(t, other.Client)
+			})
+		})
 	}
-	harness.RequireClean(t, direct)
 }
 
 // A join whose reply was lost, and that was cancelled then, leaves no member in
