@@ -3,6 +3,7 @@ package pipeline
 import (
 	"bytes"
 	"context"
+	"encoding"
 	"errors"
 	"io"
 	"net"
@@ -25,6 +26,7 @@ type imitatedCluster struct {
 	addrs       [2]string
 	failedDials [2]atomic.Int32 // how many of the next dials fail
 	breaksIn    string          // "read" or "write": where a connection breaks once the second node has run a SET
+	hook        redis.Hook      // of the client; may be nil
 }
 
 func newImitatedCluster(t *testing.T) *imitatedCluster {
@@ -38,7 +40,11 @@ func newImitatedCluster(t *testing.T) *imitatedCluster {
 
 // redirect makes a node answer every SET with MOVED or ASK.
 func (c *imitatedCluster) redirect(node int, code string) {
-	reply := code + " 3300 " + c.addrs[1-node]
+	c.refuse(node, code+" 3300 "+c.addrs[1-node])
+}
+
+// refuse makes a node answer every SET with an error.
+func (c *imitatedCluster) refuse(node int, reply string) {
 	c.nodes[node].Server().SetPreHook(func(peer *server.Peer, command string, _ ...string) bool {
 		if command == "SET" {
 			peer.WriteError(reply)
@@ -74,6 +80,9 @@ func (c *imitatedCluster) set(t *testing.T, keys ...string) *Batch[*echoRequest]
 		ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) { return slots, nil },
 	})
 	defer client.Close()
+	if c.hook != nil {
+		client.AddHook(c.hook)
+	}
 	var s Server[*echoRequest]
 	s.Init(new(Dispatcher), new(Budget), nil, client, nil)
 	b := &Batch[*echoRequest]{Began: time.Now(), ctx: t.Context()}
@@ -164,4 +173,36 @@ func TestUnreachableNodeDoesNotHideWhatAnotherHasRun(t *testing.T) {
 func TestFailedResendIsAnOutageAndMayHaveRun(t *testing.T) {
 	require.True(t, protocol.IsOutage(errResendFailed))
 	require.Equal(t, protocol.Unanswered, protocol.Classify(errResendFailed))
+}
+
+// An encodingHook encodes the arguments after their replies, as one that counts bytes might. That looks like a resend.
+type encodingHook struct{}
+
+func (encodingHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (encodingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (encodingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		err := next(ctx, cmds)
+		for _, cmd := range cmds {
+			for _, arg := range cmd.Args() {
+				if arg, ok := arg.(encoding.BinaryMarshaler); ok {
+					_, _ = arg.MarshalBinary()
+				}
+			}
+		}
+		return err
+	}
+}
+
+func TestFinalErrorBeforeAResendIsNoOutage(t *testing.T) {
+	c := newImitatedCluster(t)
+	c.hook = encodingHook{}
+	c.refuse(0, "ERR unknown command 'set', with args beginning with: 'secret'")
+	b := c.set(t, "{b}1")
+	requireFailures(t, b, protocol.Unanswered)
+	err := b.Cmds[0].Err()
+	require.False(t, protocol.IsOutage(err))
+	require.ErrorContains(t, err, "unknown command 'set'")
+	require.NotContains(t, err.Error(), "secret")
 }
