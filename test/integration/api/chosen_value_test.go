@@ -269,12 +269,19 @@ func TestEqualValuesExcludeEachOtherInAQuorum(t *testing.T) {
 	require.ErrorIs(t, err, redislock.ErrNotAcquired)
 	require.NoError(t, holder.Extend(ctx, time.Minute), "its keys were removed")
 	require.NoError(t, holder.Unlock())
-	lost := harness.Acquire(t, a, "lost", 100*time.Millisecond, harness.WorkerValue)
-	<-lost.Done()
-	later := harness.Acquire(t, c, "lost", time.Minute, harness.WorkerValue)
-	require.ErrorIs(t, lost.Unlock(), redislock.ErrLost)
-	require.NoError(t, later.Extend(ctx, time.Minute), "the later lock's keys were removed")
-	require.NoError(t, later.Unlock())
+	harness.WithShortLease(t, func(ttl time.Duration) bool {
+		key := "lost" + ttl.String()
+		lost, ok := harness.AcquireShort(t, a, key, ttl, harness.WorkerValue)
+		if !ok {
+			return false
+		}
+		<-lost.Done()
+		later := harness.Acquire(t, c, key, time.Minute, harness.WorkerValue)
+		require.ErrorIs(t, lost.Unlock(), redislock.ErrLost)
+		require.NoError(t, later.Extend(ctx, time.Minute), "the later lock's keys were removed")
+		require.NoError(t, later.Unlock())
+		return true
+	})
 	ns.RequireClean("key")
 }
 
