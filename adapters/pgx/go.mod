@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/redislock/redislock v0.0.0-20270109154820-234798bf564f
+	github.com/redislock/redislock v0.0.0-20270109172823-b7943abfb042
 )
 
 require (
