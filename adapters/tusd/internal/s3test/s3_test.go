@@ -97,6 +97,13 @@ func (u *s3Upload) send(to instance, r *http.Request) {
 
 func (u *s3Upload) loseLock() { u.locks.Lose("tusd:" + path.Base(u.url)) }
 
+// loseLockUnnoticed deletes the key. A request of the holder that is due at this instant comes first, or it would find
+// the loss in some runs.
+func (u *s3Upload) loseLockUnnoticed() {
+	synctest.Wait()
+	u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+}
+
 func (u *s3Upload) offset() int {
 	u.Helper()
 	head := u.healthy.serve(request("HEAD", u.url, nil))
@@ -379,7 +386,7 @@ func TestS3WriteThatArrivesAfterItWasGivenUp(t *testing.T) {
 			u.send(u.healthy, u.patch(0, 3))
 			stale := u.instance(fine.at("write", 1, landsLate(2*time.Second))).inBackground(u.patch(3, 54))
 			time.Sleep(time.Second)
-			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			u.loseLockUnnoticed()
 			u.send(u.healthy, u.patch(0, 1))
 			u.requireDiscarded(<-stale)
 		})
@@ -444,7 +451,7 @@ func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
 			stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(0, 7))
 			time.Sleep(time.Second)
-			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			u.loseLockUnnoticed()
 			u.send(u.healthy, patch(u.url, "0", pacedBody{bytes.NewReader(u.file[:6*kib]), time.Second}))
 			require.Contains(u, (<-stale).Body.String(), "ERR_UPLOAD_INTERRUPTED")
 			u.requireResumed()
@@ -456,7 +463,7 @@ func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
 				u.send(u.healthy, u.patch(0, 150))
 				stale := u.instance(fine.at("write", 1, hanging)).inBackground(u.patch(150, 160))
 				time.Sleep(time.Second)
-				u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+				u.loseLockUnnoticed()
 				if away > 0 {
 					time.AfterFunc(15*time.Second, func() { u.locks.CutOff(u.locks.LockManager) })
 					time.AfterFunc(15*time.Second+away, func() { u.locks.Reconnect(u.locks.LockManager) })
@@ -479,7 +486,7 @@ func TestS3WaitForALateWriteSparesASuccessor(t *testing.T) {
 		withS3Upload(t, func(u *s3Upload) {
 			stale := u.instance(fine.at("write", 1, func(call) error { return io.ErrUnexpectedEOF })).inBackground(u.patch(0, 7))
 			time.Sleep(4 * time.Second)
-			u.locks.Client().Del(u.Context(), "tusd:"+path.Base(u.url))
+			u.loseLockUnnoticed()
 			u.send(u.healthy, u.patch(0, 20))
 			require.NotContains(u, (<-stale).Body.String(), "ERR_UPLOAD_DISCARDED")
 			u.requireResumed()
