@@ -20,12 +20,11 @@ import (
 	"github.com/redislock/redislock/test/integration/harness"
 )
 
-// throughProxy returns a client of a server, a proxy, and a client through that
-// proxy, with the read timeout, if not 0.
-func throughProxy(t *testing.T, readTimeout time.Duration) (direct *redis.Client, proxy *redistest.Proxy, client *redis.Client) {
+// throughProxy returns a client of a server, a proxy, and a client through that proxy.
+func throughProxy(t *testing.T) (direct *redis.Client, proxy *redistest.Proxy, client *redis.Client) {
 	server := redistest.Start(t)
 	proxy = redistest.StartProxy(t, server.Addr)
-	client = server.Client(func(o *redis.Options) { o.Addr, o.ReadTimeout = proxy.Addr, readTimeout })
+	client = server.Client(func(o *redis.Options) { o.Addr = proxy.Addr })
 	return server.Client(nil), proxy, client
 }
 
@@ -53,7 +52,7 @@ func TestNoWakeUpIsLostWhileSubscriptionsAreKilled(t *testing.T) {
 func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 0)
+	direct, proxy, client := throughProxy(t)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
 		proxy.Cut()
 		time.Sleep(15 * time.Millisecond)
@@ -65,7 +64,7 @@ func TestNoWakeUpIsLostWhileConnectionsAreCut(t *testing.T) {
 func TestNoWakeUpIsLostWhileRepliesAreDropped(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 0)
+	direct, proxy, client := throughProxy(t)
 	passOn(t, direct, harness.ManagersOf(t, client, 3), 50, time.Second, 60*time.Second, func() {
 		proxy.LoseReplies.Store(true)
 		time.Sleep(50 * time.Millisecond)
@@ -80,7 +79,7 @@ func TestNoWakeUpIsLostWhileRepliesAreDropped(t *testing.T) {
 func TestReleaseWithALostReply(t *testing.T) {
 	harness.SkipIfShort(t)
 	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 0)
+	direct, proxy, client := throughProxy(t)
 	m, other := harness.NewManager(t, client), harness.NewManager(t, direct)
 	for range 20 {
 		l := harness.Acquire(t, m, "key", time.Minute)
@@ -184,7 +183,7 @@ func TestQueuePositionSurvivesALostJoinReply(t *testing.T) {
 // ZOOKEEPER-1262: created, but the reply was lost.
 func TestAcquireWithALostReply(t *testing.T) {
 	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 0)
+	direct, proxy, client := throughProxy(t)
 	m := harness.NewManager(t, client)
 	var last int64
 	for i := range 20 {
@@ -212,7 +211,7 @@ func TestAcquireWithALostReply(t *testing.T) {
 // A grant handed over in a reply that is lost is found again.
 func TestGrantInALostReply(t *testing.T) {
 	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 0)
+	direct, proxy, client := throughProxy(t)
 	m := harness.NewManager(t, client, redislock.WithKeyspaceEvents(redislock.KeyspaceOff)) // which would find it, too
 	for range 10 {
 		l := harness.Acquire(t, m, "key", time.Minute)
@@ -272,7 +271,7 @@ func TestGrantMessageThatComesTooLate(t *testing.T) {
 // the line.
 func TestCancelledJoinWithALostReply(t *testing.T) {
 	harness.Parallel(t)
-	direct, proxy, client := throughProxy(t, 0)
+	direct, proxy, client := throughProxy(t)
 	m := harness.NewManager(t, client)
 	holder := harness.Acquire(t, m, "key", time.Minute)
 	for range 20 {
