@@ -20,8 +20,8 @@ import (
 // and the maxHold of [WithAutoRenew] begin when the last key is acquired. Of more than 1,000 keys, some have begun their
 // leases a few round trips before the last: [Lock.ValidUntil] is the end of the earliest.
 //
-// [WithValue], [WithMinHold], [WithNote], [WithLinger], [WithReentry] and [WithSteal] are refused with
-// [ErrInvalidArgument], as is a call without keys or with more than 100,000.
+// [WithValue], [WithMinHold], [WithLinger], [WithReentry] and [WithSteal] are refused with [ErrInvalidArgument], as is a
+// call without keys or with more than 100,000.
 //
 // LockAll first tries all keys as [LockManager.TryLock] does, and then waits as Lock does. So if Redis refuses to serve
 // it, as a replica does, it fails up to 5 s later than Lock would.
