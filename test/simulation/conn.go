@@ -103,6 +103,9 @@ func (c *conn) request(args []string, first bool) {
 		n.story.add("%v stands still for %v", c, stall)
 		t += stall
 	}
+	if up, down := c.lateness(args); up+down > 0 {
+		t, c.lastDown = max(t, sent+up), max(c.lastDown, sent+down)
+	}
 	if w.splitClaims && !first && args[0] == "incrby" {
 		key := c.unanswered[len(c.unanswered)-2][1] // of the SET before it
 		n.at(t, func() { n.deletes(key) })

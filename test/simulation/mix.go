@@ -29,6 +29,7 @@ type mix struct {
 	guarded bool          // all managers have a restart guard
 	forgets bool          // it is a guarded mix: see mix_guard.go
 	exposed bool          // and is judged as one, although its managers have no guard
+	tardy   bool          // its only faults are those of mix_late.go
 	scale   time.Duration // TTLs are about as long as this
 	pace    time.Duration // most pauses and holds are shorter than this
 	slow    float64       // the share of holds that last about a TTL
@@ -103,6 +104,10 @@ func (m *mix) prepare(seed uint64) {
 	if seed%8 == 7 { // likewise
 		m.acts = append(m.acts, act{"finish", (*actor).finish, nil, anyManager})
 	}
+	if m.tardy = seed%16 == 5 && !m.forgets; m.tardy { // likewise
+		m.acts, m.scale = []act{{"share a value", (*actor).shareValue, nil, anyManager}}, 6*clientTimeout
+		m.net.readTimeout = clientTimeout
+	}
 	m.story.add("seed %d: %v on %s, TTLs around %v, pace %v", seed, m.acts, m.topology, m.scale, m.pace)
 
 	m.masters = make([]*server, map[topology]int{oneServer: 1, inCluster: 3, inQuorum: 3}[m.topology])
@@ -159,7 +164,9 @@ func (m *mix) play() {
 			actors, total = append(actors, a), total+a.rounds
 		}
 	}
-	m.locked(func() { m.plan(total) })
+	if !m.tardy {
+		m.locked(func() { m.plan(total) })
+	}
 	for _, a := range actors {
 		m.running.Go(a.run)
 	}

@@ -30,6 +30,8 @@ type network struct {
 	conns   []*conn
 	deletes func(key string) // as another program does
 	story   *story
+
+	readTimeout time.Duration // of all clients; if 0, each draws its own
 }
 
 // weather is how likely it is that something befalls a message.

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net"
@@ -30,7 +31,8 @@ type process struct {
 
 	listens time.Duration // since when, at last
 	paused  time.Duration // until when it sends and receives nothing
-	side    int           // to which the address of the server leads it
+	late    []*lateness
+	side    int // to which the address of the server leads it
 
 	gone    bool // its connections have ended, and its manager is not used any more
 	closing bool // Close was called
@@ -60,7 +62,7 @@ func (p *process) options(r *rand.Rand, addr string) *redis.Options {
 		Addr:           addr,
 		Protocol:       2 + r.IntN(2),
 		Dialer:         func(ctx context.Context, _, addr string) (net.Conn, error) { return p.net.dial(ctx, p, addr) },
-		ReadTimeout:    pick(r, 300*time.Millisecond, time.Second, 3*time.Second),
+		ReadTimeout:    cmp.Or(p.net.readTimeout, pick(r, 300*time.Millisecond, time.Second, 3*time.Second)),
 		DialerRetries:  1,   // it waits in between, perhaps with a mutex held: see dial
 		PoolSize:       100, // never to wait for a connection: the client keeps timers for that beyond a bubble
 		ReadBufferSize: buffers, WriteBufferSize: buffers,
