@@ -49,75 +49,25 @@ func TestTryIsNotRefusedByItsManagersAbandonedRequest(t *testing.T) {
 	}
 }
 
-// The client's timeout of 5 s is as long as a try lasts.
-func TestTryWithAChosenValueGetsPastASilentConnection(t *testing.T) {
+// nearlyTimedOut is a delay that ends within the client's timeout, long after its connection counts as silent.
+const nearlyTimedOut = 4500 * time.Millisecond
+
+// A second request could not tell whether the first has written the value that it finds.
+func TestLateRequestWithAChosenValueDoesNotTakeAHeldKey(t *testing.T) {
 	const key = "{a}job"
 	for _, kind := range topologies {
 		t.Run(string(kind), func(t *testing.T) {
 			eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
-				silence(w)
-				first, err := w.own.TryLock(w.ctx, key, ttl, redislock.WithValue("mine"))
+				holder, err := w.other.TryLock(w.ctx, key, time.Minute, redislock.WithValue("ours"))
 				require.NoError(t, err)
-				require.NoError(t, first.Unlock())
-
-				// The silent connection times out under the next lock with that value.
-				next, err := w.other.TryLock(w.ctx, key, ttl, redislock.WithValue("mine"))
-				require.NoError(t, err)
-				time.Sleep(patience)
-				require.NoError(t, next.Unlock(), "the key was released for the first lock")
-			})
-		})
-	}
-}
-
-// The first request is only late, and takes the key after the lock of the second has been released.
-func TestLateRequestWithAChosenValueIsUndone(t *testing.T) {
-	const key = "{a}job"
-	for _, kind := range topologies {
-		t.Run(string(kind), func(t *testing.T) {
-			eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
 				settle()
-				w.own.network.roundTrip.Store(int64(9 * time.Second)) // for the requests that are written now
-				time.AfterFunc(10*time.Millisecond, func() { w.own.network.roundTrip.Store(int64(usualRoundTrip)) })
-				began := time.Now()
-				require.NoError(t, w.own.Do(w.ctx, key, ttl, nothing, redislock.WithValue("mine")))
-				require.Less(t, time.Since(began), 4500*time.Millisecond, "the first request has not been overtaken")
-				time.Sleep(patience)
-				require.Zero(t, w.servers.having(key))
-			})
-		})
-	}
-}
-
-// The first request has run long ago, and only its reply is late. By then the value is the next lock's.
-func TestLateReplyLeavesTheNextLockWithAChosenValueAlone(t *testing.T) {
-	const key = "{a}job"
-	for _, kind := range topologies {
-		t.Run(string(kind), func(t *testing.T) {
-			eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
-				settle()
-				began, mine := time.Now(), redislock.WithValue("mine")
-				time.AfterFunc(usualRoundTrip/4, func() { w.own.network.roundTrip.Store(int64(9 * time.Second)) })
+				time.AfterFunc(usualRoundTrip/4, func() { w.own.network.roundTrip.Store(int64(2 * nearlyTimedOut)) }) // for the reply
 				time.AfterFunc(usualRoundTrip, func() { w.own.network.roundTrip.Store(int64(usualRoundTrip)) })
-				brief, cancel := context.WithTimeout(w.ctx, 3600*time.Millisecond)
-				defer cancel()
-				first := w.own.Lock(brief, key, ttl, mine)
-				time.Sleep(time.Second)
-				require.Len(t, w.servers.stores, w.servers.having(key))
-				for _, store := range w.servers.stores {
-					require.NoError(t, store.Set(key, "another program's"))
-				}
-				require.Error(t, first.Wait().Err)
-				settle()
-				for _, store := range w.servers.stores {
-					store.Del(key)
-				}
 
-				next, err := w.other.TryLock(w.ctx, key, ttl, mine)
-				require.NoError(t, err)
-				require.Less(t, time.Since(began), 4500*time.Millisecond, "the late reply has come already")
-				time.Sleep(patience)
-				require.NoError(t, next.Unlock())
+				ran, _ := w.own.TryDo(w.ctx, key, time.Minute, nothing, redislock.WithValue("ours"))
+				require.False(t, ran)
+				time.Sleep(2 * nearlyTimedOut)
+				require.NoError(t, holder.Unlock())
 			})
 		})
 	}
