@@ -29,10 +29,11 @@ func (l *Lease) recordGivenUp() {
 	}
 }
 
-// IsGivenUp reports whether the owner value that a try has found in its key is that of a call that has returned.
+// IsGivenUp reports whether the owner value that a try has found in its key is that of a call that has returned, or one
+// that the try itself has given up: in a quorum, its secret changes while a late vote may still set the earlier one.
 func (l *Lease) IsGivenUp(holder string) bool {
 	manager, number, ok := ownvalue.Parse(holder)
-	if !ok || manager != l.table.ID || l.table.givenUp[number%maxGivenUp] != number {
+	if !ok || manager != l.table.ID || number != l.Seq && l.table.givenUp[number%maxGivenUp] != number {
 		return false
 	}
 	for range l.table.HeldOn(l.Key) {

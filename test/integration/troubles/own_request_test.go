@@ -49,6 +49,60 @@ func TestTryIsNotRefusedByItsManagersAbandonedRequest(t *testing.T) {
 	}
 }
 
+// The cleanup of an abandoned request frees the key between the claim's SET NX and its MGET, which then names no holder.
+func TestTryAsksAgainIfItsClaimFindsNoHolder(t *testing.T) {
+	const key = "{a}job"
+	for _, kind := range topologies {
+		if kind == quorum {
+			continue // a vote is one script
+		}
+		t.Run(string(kind), func(t *testing.T) {
+			eachAcquisition(t, kind, func(t *testing.T, w *world, _ map[string]acquisition) {
+				require.NoError(t, w.own.Do(w.ctx, key, ttl, nothing)) // a slot's first call is a script
+				settle()
+				store := w.servers.stores[0]
+				require.NoError(t, store.Set(key, "about to go"))
+				var staged atomic.Bool
+				w.own.network.tap.Store(new(func(command []string) {
+					if command[0] == "mget" && staged.CompareAndSwap(false, true) {
+						w.own.network.roundTrip.Store(int64(4 * usualRoundTrip))
+						time.AfterFunc(usualRoundTrip, func() { store.Del(key) })
+					}
+				}))
+
+				ran, err := w.own.TryDo(w.ctx, key, ttl, nothing)
+				require.True(t, staged.Load())
+				require.NoError(t, err)
+				require.True(t, ran)
+			})
+		})
+	}
+}
+
+// A try gets a new secret when a release of its earlier vote may still arrive. That vote has arrived late at all nodes.
+func TestTryIsNotRefusedByItsOwnEarlierVote(t *testing.T) {
+	const key = "{a}job"
+	eachAcquisition(t, quorum, func(t *testing.T, w *world, _ map[string]acquisition) {
+		settle()
+		var staged atomic.Bool
+		w.own.network.tap.Store(new(func(command []string) {
+			for _, word := range command {
+				if manager, number, ok := ownvalue.Parse(word); ok && staged.CompareAndSwap(false, true) {
+					for _, store := range w.servers.stores {
+						_ = store.Set(key, fmt.Sprintf("%s.%d.AnEarlierSecret0", manager, number))
+						store.SetTTL(key, time.Second)
+					}
+				}
+			}
+		}))
+
+		ran, err := w.own.TryDo(w.ctx, key, ttl, nothing)
+		require.True(t, staged.Load())
+		require.NoError(t, err)
+		require.True(t, ran)
+	})
+}
+
 // nearlyTimedOut is a delay that ends within the client's timeout, long after its connection counts as silent.
 const nearlyTimedOut = 4500 * time.Millisecond
 
