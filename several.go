@@ -50,7 +50,7 @@ func (m *LockManager) TryLockAll(ctx context.Context, keys []string, ttl time.Du
 // The context that fn gets ends as soon as one of them is lost.
 func (m *LockManager) DoAll(ctx context.Context, keys []string, ttl time.Duration, fn func(ctx context.Context) error, opts ...LockOption) error {
 	if fn == nil {
-		return &Error{lock.CallDoAll, "", invalid("function is nil")}
+		return newError(lock.CallDoAll, "", invalid("function is nil"))
 	}
 	l, err := m.startAll(ctx, lock.CallDoAll, keys, ttl, opts).acquired()
 	if err != nil {

@@ -37,8 +37,8 @@ func (e *Replication) Error() string {
 // Unconfirmed is part of the public API, as programs may find the error by this method.
 func (*Replication) Unconfirmed() bool { return true }
 
-// asksForRetry reports whether t is the public type of a Pause or a Replication.
+// asksForRetry reports whether t is a Pause or a Replication, or the public type of one.
 func asksForRetry(t reflect.Type) bool {
-	return isPublicType(t) && (t.Implements(reflect.TypeFor[interface{ RetryAfter() time.Duration }]()) ||
+	return isOwnType(t) && (t.Implements(reflect.TypeFor[interface{ RetryAfter() time.Duration }]()) ||
 		t.Implements(reflect.TypeFor[interface{ Unconfirmed() bool }]()))
 }

@@ -101,5 +101,5 @@ func (l *Lock) passTurnIfLate(ctx context.Context) error {
 	table.reportTurn(awaited.Key, t) // the key is no less crowded than before
 	l.WaiveMinHold()
 	late := fmt.Errorf("the key is crowded, and its turn came with only %v left", max(left, 0).Round(time.Millisecond))
-	return table.NewError(l.call, awaited.Key, errs.Causes(errs.ErrNotAcquired, late, errs.Quoted(context.DeadlineExceeded)))
+	return table.NewError(l.call, awaited.Key, errs.GiveUp(errs.Causes(errs.ErrNotAcquired, late, context.DeadlineExceeded), nil))
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/redislock/redislock/internal/pipeline"
 	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/server"
+	"github.com/redislock/redislock/internal/verdict"
 )
 
 const (
@@ -71,7 +72,7 @@ func (w *listing) scanAll(pattern string) {
 		sender := calls.NewSender(&w.m.Base, client, nil)
 		for cursor, first := "0", true; first || cursor != "0"; first = false {
 			page, err := w.scan(sender, cursor, pattern, w.timeoutFor(i))
-			if err != nil && len(servers) > 1 && server.IsUnavailable(err) {
+			if err != nil && len(servers) > 1 && verdict.BlamesRedis(err) {
 				w.m.away.LoadOrStore(i, time.Now())
 			} else {
 				w.m.away.Delete(i)

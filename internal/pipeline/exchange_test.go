@@ -171,8 +171,8 @@ func TestUnreachableNodeDoesNotHideWhatAnotherHasRun(t *testing.T) {
 }
 
 func TestFailedResendIsAnOutageAndMayHaveRun(t *testing.T) {
-	require.True(t, protocol.IsOutage(errResendFailed))
-	require.Equal(t, protocol.Unanswered, protocol.Classify(errResendFailed))
+	require.True(t, protocol.IsOutage(protocol.ErrResendFailed))
+	require.Equal(t, protocol.Unanswered, protocol.Classify(protocol.ErrResendFailed))
 }
 
 // An encodingHook encodes the arguments after their replies, as one that counts bytes might. That looks like a resend.

@@ -8,6 +8,7 @@ import (
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
 	"github.com/redislock/redislock/internal/pipeline"
+	"github.com/redislock/redislock/internal/verdict"
 )
 
 // A Member is one server of a ServerSet, with its subscription.
@@ -113,6 +114,9 @@ func (set *ServerSet[S]) IsSettled() bool { return set.trueForEnoughServers(S.Is
 
 // AnyPostponed reports whether a server has refused a request that will be sent again.
 func (set *ServerSet[S]) AnyPostponed() bool { return slices.ContainsFunc(set.Servers, S.HasPostponed) }
+
+// BlamesRedis is verdict.BlamesRedis, for package lock, which does not depend on Redis.
+func (*ServerSet[S]) BlamesRedis(err error) bool { return verdict.BlamesRedis(err) }
 
 // trueForEnoughServers reports whether a condition holds for as many servers as the manager needs.
 func (set *ServerSet[S]) trueForEnoughServers(is func(S) bool) bool {
