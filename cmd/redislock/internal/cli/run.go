@@ -3,54 +3,21 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/output"
-	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 	"github.com/redislock/redislock/cmd/redislock/internal/supervise"
 	"github.com/redislock/redislock/cmd/redislock/internal/value"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
-
-// releaseWithin is how long the release may take. Only the next holder waits for it, and the lease expires anyway.
-const releaseWithin = 5 * time.Second
-
-// lagPause is the time after which replicas have caught up, or min-replicas-max-lag 2 makes their master refuse writes.
-// A try before then could take the key and be refused its release, which would block the job for the whole minimum hold.
-const lagPause = 4 * time.Second
-
-// pauseStep is how often a wait asks a quorum that is in the restart guard's pause. The refusal tells the time of only
-// one node, and the others may form a majority sooner.
-const pauseStep = time.Second
-
-// A claim says how run takes its key.
-type claim struct {
-	try, shared   bool
-	permits       int64 // the semaphore's limit; 0 for a lock
-	wait, minHold time.Duration
-	conflict      int // the exit code if the key is taken
-
-	probed time.Duration               // how long the probe has delayed the first request
-	look   func(context.Context) error // fails unless Redis has queued the call, or answers another request
-}
-
-// after returns the claim for a later request, with what is left of --wait.
-func (c claim) after(waited time.Duration) *claim {
-	if c.wait > 0 {
-		c.wait = max(c.wait-waited, time.Millisecond)
-	}
-	return &c
-}
 
 const replicasHelp = "take a lock only once this many replicas have confirmed it: one fewer than each master has (default: wait for none)"
 
@@ -121,89 +88,6 @@ A duration looks like 30 (seconds), 500ms, 5m, 1h30m or 1d.`,
 	return cmd
 }
 
-// acquire takes the key. Even a try waits out a pause of the restart guard, because no other machine runs the command either.
-func (c *claim) acquire(ctx context.Context, m *redislock.LockManager, j *keyedJob, warn func(error), opts []redislock.LockOption) (*redislock.Lock, error) {
-	ask := func(ctx context.Context, c *claim) (*redislock.Lock, error) { return c.ask(ctx, m, j, opts) }
-	if !c.try {
-		return c.await(ctx, warn, ask)
-	}
-	for {
-		began := time.Now()
-		lock, err := c.outlast(ctx, warn, ask)
-		if err == nil {
-			return lock, nil
-		}
-		// Another machine may run the command before a second try. Only its minimum hold shows that, so it must still last.
-		if deadline := began.Add(c.minHold / 2); scheduled.IsUnconfirmed(err) && time.Until(deadline) > lagPause {
-			return c.askAfterLag(ctx, m, j, opts, deadline, err)
-		}
-		if err := scheduled.AwaitPause(ctx, m, err); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// await waits for the key, within --wait. Outside a quorum, one request lasts through the restart guard's pause. A quorum
-// refuses the request, which is then repeated.
-func (c *claim) await(ctx context.Context, warn func(error), ask request) (*redislock.Lock, error) {
-	var refusal error
-	for began := time.Now(); ; {
-		lock, err := c.after(time.Since(began)).outlast(ctx, warn, ask)
-		pause, paused := scheduled.Pause(err)
-		left := c.wait - time.Since(began)
-		switch {
-		case !paused || ctx.Err() != nil:
-			return lock, err
-		case c.wait > 0 && left <= 0:
-			return nil, cmp.Or(refusal, err) // the last request's error would give only the rest of --wait
-		case refusal == nil:
-			warn(fmt.Errorf("waiting for the restart guard: %w", exit.ReasonOf(err)))
-		}
-		if refusal = err; c.wait > 0 {
-			pause = min(pause, left)
-		}
-		scheduled.Sleep(ctx, min(pause, pauseStep))
-	}
-}
-
-// askAfterLag repeats an unconfirmed try once, because the other machines may have left the command to this one.
-func (c *claim) askAfterLag(ctx context.Context, m *redislock.LockManager, j *keyedJob, opts []redislock.LockOption,
-	deadline time.Time, unconfirmed error) (*redislock.Lock, error) {
-	timely, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	scheduled.Sleep(timely, lagPause)
-	lock, err := c.ask(timely, m, j, opts)
-	if err != nil && ctx.Err() == nil {
-		// Even a taken key is no conflict, which -E 0 would hide: Redis may have refused the first try's release.
-		return nil, unconfirmed
-	}
-	return lock, err
-}
-
-func (c *claim) ask(ctx context.Context, m *redislock.LockManager, j *keyedJob, opts []redislock.LockOption) (*redislock.Lock, error) {
-	if c.wait > 0 {
-		opts = append(opts, redislock.WithWaitTimeout(c.wait))
-	}
-	switch {
-	case c.permits > 0 && c.try:
-		return m.Semaphore(j.key, c.permits).TryAcquire(ctx, 1, j.TTL, opts...)
-	case c.permits > 0:
-		return m.Semaphore(j.key, c.permits).Acquire(ctx, 1, j.TTL, opts...)
-	case c.shared && c.try:
-		return m.TryRLock(ctx, j.key, j.TTL, opts...)
-	case c.shared:
-		lock := m.RLock(ctx, j.key, j.TTL, opts...)
-		err := lock.Wait().Err
-		if err != nil {
-			_ = lock.Unlock() // it may have been granted, and lost
-		}
-		return lock, err
-	case c.try:
-		return m.TryLock(ctx, j.key, j.TTL, opts...)
-	}
-	return m.Acquire(ctx, j.key, j.TTL, opts...)
-}
-
 func (a *app) leadCommand() *cobra.Command {
 	j := &keyedJob{}
 	var proclaim string
@@ -253,41 +137,6 @@ exits by itself, lead exits with the same code. If Redis cannot be reached, it k
 	return cmd
 }
 
-// notAcquired tells a key that is taken from a wait that ended before Redis replied, or in which nobody won the vote of
-// a quorum, from a lack of replicas, and from a lock that was lost before the command could start. Only the first is a
-// conflict, which -E 0 and --quiet may hide.
-func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, replicas connect.Replication, err error) error {
-	if _, own := errors.AsType[*exit.Error](err); own {
-		return err
-	}
-	held, taken := errors.AsType[*redislock.HeldError](err)
-	if _, paused := scheduled.Pause(err); paused { // a quorum's refusal does not match ErrNotAcquired
-		return &exit.Error{Code: exit.NotAcquired, Err: err}
-	}
-	if !errors.Is(err, redislock.ErrNotAcquired) || errors.Is(err, redislock.ErrLost) {
-		return err
-	}
-	if err := unconfirmed(replicas, err); err != nil {
-		return err
-	}
-	if !taken || len(held.Info.Holders) == 0 {
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		switch info, silent := m.Inspect(ctx, key); {
-		case !taken && silent != nil:
-			return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%w: %w", err, exit.ReasonOf(silent))}
-		case !taken: // a holder may be this call itself, whose grant came late or whose reply was lost
-			return err
-		case info.FreeIn > 0:
-			err = fmt.Errorf("%w; it is %s", err, nobody(info))
-		}
-	}
-	if output.FlagForPolling(err.Error()) != "" {
-		return err // this process cannot join the queue, which must not go unnoticed
-	}
-	return &exit.Error{Code: c.conflict, Err: err, Usual: true}
-}
-
 // supervised calls do with all that a job needs, and gives its error an exit code.
 func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(context.Context, *redislock.LockManager) error) error {
 	if err := a.server.RefuseAsKey(j.key); err != nil {
@@ -332,47 +181,4 @@ func (a *app) supervised(parent context.Context, j *keyedJob, c *claim, do func(
 		err = fmt.Errorf("%w%s", err, output.FlagForPolling(err.Error()))
 	}
 	return failure(err)
-}
-
-// release releases the lock after the command has ended with the given outcome, and returns the combined result.
-func release(lock *redislock.Lock, outcome error, a *app) error {
-	over, limit := errors.Is(outcome, supervise.ErrTermOver), releaseWithin
-	if over && !errors.Is(outcome, redislock.ErrBroken) { // after a break, the release ends the grace period
-		limit = 100 * time.Millisecond // the lease is about to expire anyway
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	switch err := lock.Release(ctx); {
-	case over:
-		return &exit.Error{Code: exit.Lost, Err: outcome}
-	case errors.Is(err, redislock.ErrLost):
-		err = fmt.Errorf("the command exited by itself, but somebody else may have had the lock meanwhile: %w", exit.ReasonOf(err))
-		if e, ok := errors.AsType[*exit.Error](outcome); ok {
-			err = errors.Join(err, e.Err) // what became of its processes
-		}
-		return &exit.Error{Code: exit.Lost, Err: err}
-	case err != nil:
-		a.Warn(fmt.Errorf("the lock was not released, so others wait until its lease ends: %w", exit.ReasonOf(err)))
-	}
-	return outcome
-}
-
-// unconfirmed returns the failure of a call that ended with ErrNotAcquired although it saw no other holder, or else nil.
-// While a call waits for replicas it has the key, so a wait that ends just then may find itself as the holder.
-func unconfirmed(r connect.Replication, err error) error {
-	held, taken := errors.AsType[*redislock.HeldError](err)
-	if !r.On() || taken && !slices.ContainsFunc(held.Info.Holders, isThisProcess) {
-		return nil
-	}
-	if taken {
-		err = errors.New("its turn had come, but --wait ended before the replicas answered")
-	}
-	return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("the lock was not confirmed as --replicas %d requires: %w", r.N, exit.ReasonOf(err))}
-}
-
-// isThisProcess recognizes this process before it has written its note. A holder that has written one is another,
-// even with the same host and process ID, as in the containers of a pod.
-func isThisProcess(p redislock.Party) bool {
-	host, _ := os.Hostname()
-	return p.PID == os.Getpid() && p.Host == host && p.Note["run"] == ""
 }
