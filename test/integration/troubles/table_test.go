@@ -1,6 +1,7 @@
 package troubles
 
 import (
+	"flag"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -18,12 +19,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// With -short, one cell in so many is played. It is a prime, so that each call and each trouble has its turns.
-const shortStride = 47
+var (
+	oneIn = flag.Int("one-in", 1, "play one cell in so many, and no costly trouble; 1 is the whole table")
+	seed  = flag.Int("seed", 0, "which sample to play")
+)
+
+// sampled reports whether a cell is played. A sample consists of diagonals, so it has every trouble on every topology.
+// It also has every call on every topology, unless -one-in exceeds the number of troubles.
+func sampled(trouble trouble, row, column int) bool {
+	stride := *oneIn
+	if testing.Short() {
+		stride = 48
+	}
+	return stride == 1 || !trouble.costly && (row+column+*seed)%stride == 0
+}
 
 func TestTroubles(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // a second processor would mostly spin
-	cell := 0
+	rows := 0
 	for _, kind := range topologies {
 		t.Run(string(kind), func(t *testing.T) {
 			for _, trouble := range troubles {
@@ -31,14 +44,13 @@ func TestTroubles(t *testing.T) {
 					continue
 				}
 				var row []call
-				for _, c := range calls {
-					cell++
+				for column, c := range calls {
 					refused := kind == quorum && c.notInQuorum
-					leftOut := testing.Short() && (trouble.costly || cell%shortStride != 0)
-					if !refused && !leftOut {
+					if !refused && sampled(trouble, rows, column) {
 						row = append(row, c)
 					}
 				}
+				rows++
 				t.Run(trouble.name, func(t *testing.T) { testRow(t, kind, trouble, row) })
 			}
 		})

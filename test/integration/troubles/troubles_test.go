@@ -23,7 +23,7 @@ type trouble struct {
 	poolSize  int  // 0: usualPoolSize
 	fullPools bool // all connections that the pools allow are open and idle
 	hooks     bool
-	costly    bool // all calls share one world, and -short leaves it out
+	costly    bool // all calls share one world, and a sample leaves it out
 
 	// What the docs allow under this trouble.
 	refusesLocks  func(topology) bool // a call that has yet to get its key may fail, as Do does; holders must get through
