@@ -39,12 +39,13 @@ var layers = []struct {
 	{"quorum", []string{"errs", "polling", "protocol"}},
 	{"inspect", []string{"base", "calls", "errs", "mode", "ownvalue", "protocol"}},
 	{"lock", []string{"base", "clock", "congestion", "errs", "mode", "ownvalue", "shorten"}},
+	{"once", []string{"errs", "lock"}},
 	{"notify", []string{"base", "calls", "congestion", "errs", "inspect", "keyspace", "lock", "mode", "ownvalue", "pipeline", "protocol", "pubsub", "server"}},
 	{"leader", []string{"calls", "errs", "inspect", "lock", "mode", "ownvalue", "pipeline", "protocol"}},
 	{"queue/ticketstate", nil},
 	{"queue", []string{"base", "calls", "clock", "congestion", "errs", "goredis", "inspect", "keyspace", "lock", "mode", "notify", "ownvalue", "pipeline", "polling", "protocol", "pubsub", "queue/ticketstate", "server", "verdict"}},
 	{"redlock", []string{"base", "calls", "clock", "congestion", "errs", "goredis", "keyspace", "lock", "notify", "ownvalue", "pipeline", "protocol", "pubsub", "quorum", "server", "verdict"}},
-	{"manager", []string{"calls", "errs", "goredis", "inspect", "leader", "lock", "notify", "ownvalue", "pipeline", "protocol", "queue", "redlock", "server", "verdict"}},
+	{"manager", []string{"calls", "errs", "goredis", "inspect", "leader", "lock", "notify", "once", "ownvalue", "pipeline", "protocol", "queue", "redlock", "server", "verdict"}},
 
 	// For tests.
 	{"testsupport/platform", nil},
