@@ -43,8 +43,11 @@ func LockOf(ctx context.Context) *redislock.Lock {
 	return nil
 }
 
-// usable is like valid, but also refuses the token of a permit that ctx belongs to.
+// usable is like valid, but also refuses a nil context, and the token of a permit that ctx belongs to.
 func usable(ctx context.Context, resource string, token int64) error {
+	if ctx == nil {
+		return invalid("the context is nil")
+	}
 	if l := redislock.FromContext(ctx); l.Mode() == redislock.Permits && l.Key() == resource && l.Token() == token {
 		return invalid("%.256q is a semaphore, whose tokens cannot fence: use the lock that LockOf returns", resource)
 	}

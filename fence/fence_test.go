@@ -1,6 +1,7 @@
 package fence_test
 
 import (
+	"context"
 	"strings"
 	"testing"
 
@@ -35,4 +36,18 @@ func TestInvalidTokenOrResourceIsReported(t *testing.T) {
 	require.ErrorContains(t, fence.Check(ctx, nil, fence.SQLite, "a", 1), "the transaction is nil")
 	_, err := fence.Eval(ctx, nil, "a", 1, "", nil)
 	require.ErrorContains(t, err, "the client is nil")
+}
+
+func TestNilContextIsRefused(t *testing.T) {
+	var none context.Context
+	_, evalErr := fence.Eval(none, nil, "a", 1, "", nil)
+	for _, err := range []error{
+		new(fence.Guard).Do(none, "a", 1, nothing),
+		fence.Check(none, nil, fence.SQLite, "a", 1),
+		new(recordedTx).run(none, nothing),
+		evalErr,
+	} {
+		require.ErrorIs(t, err, redislock.ErrInvalidArgument)
+		require.ErrorContains(t, err, "the context is nil")
+	}
 }

@@ -39,9 +39,9 @@ func Schema(d Dialect) string { return dialects[d].schema }
 //
 // From a successful Check until the end of tx, Check blocks in other transactions for the same resource, for as long as
 // the database allows or, except in SQLite, until ctx ends. So begin tx with a context that ends with the lock: that
-// of [redislock.LockManager.Do] or [redislock.Lock.Context]. A process that is paused in the middle of a transaction
-// still keeps its successor waiting until the database ends the transaction: see
-// https://github.com/redislock/redislock/blob/main/docs/fencing.md for the setting.
+// of [redislock.LockManager.Do] or [redislock.Lock.Context]. A process that is paused in the middle of a transaction, or
+// a statement that outlives its holder, still keeps the successor waiting until the database ends the transaction: see
+// https://github.com/redislock/redislock/blob/main/docs/fencing.md for the settings.
 //
 // Database errors are returned unchanged. As with any statement that writes, they include deadlocks and serialization
 // failures; after those, begin a new transaction.

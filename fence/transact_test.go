@@ -165,6 +165,7 @@ func TestTransactRefusesWhatCannotFence(t *testing.T) {
 			}),
 			"not been acquired": tx.run(waiting, nothing),
 			"database is nil":   fence.Transact(held, (*sql.DB)(nil), fence.SQLite, nil, fn),
+			"the database is":   fence.Transact(held, (*sql.Conn)(nil), fence.SQLite, nil, fn),
 			"no dialect 0":      fence.Transact(held, new(sql.DB), 0, nil, fn),
 			"function is nil":   fence.Transact(held, new(sql.DB), fence.SQLite, nil, nil),
 		} {
