@@ -20,6 +20,7 @@ type advice struct {
 
 func checklistFor(topology string) advice { return advice{page: "redis.md", line: topology} }
 func limit(cause, helps string) advice    { return advice{"limits.md", cause, helps} }
+func setting(database, is string) advice  { return advice{"fencing.md", database, "`" + is + "`"} }
 func says(page, text string) advice       { return advice{page: page, text: text} }
 
 var link = regexp.MustCompile(`\[([^]]*)\]\([^)]*\)`)
@@ -33,7 +34,7 @@ func read(t *testing.T, page string) string {
 
 // lines returns the cells of the first table below a heading.
 func lines(t *testing.T, page, heading string) (cells [][]string) {
-	_, section, _ := strings.Cut(read(t, page), "\n## "+heading+"\n")
+	_, section, _ := strings.Cut(read(t, page), "## "+heading+"\n")
 	_, body, _ := strings.Cut(section, "---|\n")
 	body, _, _ = strings.Cut(body, "\n\n")
 	for line := range strings.Lines(body) {
@@ -43,10 +44,15 @@ func lines(t *testing.T, page, heading string) (cells [][]string) {
 	return cells
 }
 
-// listed returns the lines of the checklist, and the entries of the column "what helps", which semicolons separate.
+// listed returns the lines of the checklist, the databases' settings, and the entries of the column "what helps", which semicolons separate.
 func listed(t *testing.T) (all []advice) {
 	for _, cells := range lines(t, "redis.md", "Checklist for production") {
 		all = append(all, checklistFor(cells[0]))
+	}
+	for _, cells := range lines(t, "fencing.md", "Settings for the database") {
+		if !strings.HasSuffix(cells[1], "(untested)") {
+			all = append(all, setting(cells[0], strings.Trim(cells[1], "`")))
+		}
 	}
 	for _, cells := range lines(t, "limits.md", "When exclusion can fail") {
 		for helps := range strings.SplitSeq(cells[len(cells)-1], "; ") {

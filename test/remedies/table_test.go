@@ -104,6 +104,13 @@ func table() []row {
 		{"equal values", limit("two locks use the same", "distinct values"), keyIsDeleted("a", "a"), keyIsDeleted("a", "b")},
 
 		{"stale token", says("fencing.md", "unlock, and acquire the lock again"), outranked(renew), outranked(acquireAgain)},
+		{"PostgreSQL, frozen holder", setting("PostgreSQL", pgIdle), frozenHolder(postgres, pgCheck), frozenHolder(postgres, pgCheck, pgIdle)},
+		{"PostgreSQL, killed holder", setting("PostgreSQL", pgCheck), killedHolder(postgres, pgIdle), killedHolder(postgres, pgIdle, pgCheck)},
+		{"PgBouncer, frozen holder", setting("PostgreSQL", pgIdle), frozenHolder(pgBouncer, pgCheck), frozenHolder(pgBouncer, pgCheck, pgIdle)},
+		{"PgBouncer, killed holder", setting("PostgreSQL", pgCheck), killedHolder(pgBouncer, pgIdle), killedHolder(pgBouncer, pgIdle, pgCheck)},
+		{"MariaDB, frozen holder", setting("MariaDB", mariaIdle), frozenHolder(mariaDB, mariaLimit), frozenHolder(mariaDB, mariaLimit, mariaIdle)},
+		{"MariaDB, abandoned statement", setting("MariaDB", mariaLimit), abandonedStatement(mariaIdle), abandonedStatement(mariaIdle, mariaLimit)},
+		{"MariaDB in place of MySQL, frozen holder", setting("MySQL", mySQLIdle), frozenHolder(mariaDB), frozenHolder(mariaDB, mySQLIdle)},
 		{"readers", says("limits.md", "Allow `+info`"), readLockReturns(), readLockReturns("+info")},
 		{"outage", says("failover.md", "a TTL of at least twice the outage"), failoverBeforeARenewal(outage * 5 / 4), inTime(failoverBeforeARenewal(2 * outage))},
 		{"short locks, pause", secondManager, mix{replicated, checklistTTL, otherKey}.waitsLong, inTime(advised.waitsLong)},
