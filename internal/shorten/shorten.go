@@ -20,13 +20,24 @@ func Text(s string) string {
 	if len(s) <= Max {
 		return s
 	}
-	sum := sha256.Sum256([]byte(s))
-	gap := fmt.Sprintf("...(%d bytes, #%x)...", len(s), sum[:8])
+	gap := fmt.Sprintf("...(%d bytes, #%x)...", len(s), digest(s)[:8])
 	from := len(s) - tailLen
 	for n := 1; n < utf8.UTFMax && !utf8.RuneStart(s[from]); n++ {
 		from++
 	}
 	return Head(s, Max-len(gap)-tailLen) + gap + s[from:]
+}
+
+// digest returns the SHA-256 of s. It copies s piece by piece, as s may be a huge key that is about to be refused.
+func digest(s string) []byte {
+	hash := sha256.New()
+	var piece [1024]byte
+	for s != "" {
+		n := copy(piece[:], s)
+		hash.Write(piece[:n])
+		s = s[n:]
+	}
+	return hash.Sum(nil)
 }
 
 // Head returns the first n bytes of s, or fewer so as not to cut a character in two.

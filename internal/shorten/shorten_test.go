@@ -1,9 +1,11 @@
 package shorten_test
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -32,6 +34,17 @@ func TestTextKeepsBothEndsAndWholeCharacters(t *testing.T) {
 func TestTextsThatDifferInTheMiddleStayDistinct(t *testing.T) {
 	side := strings.Repeat("x", shorten.Max)
 	require.NotEqual(t, shorten.Text(side+"a"+side), shorten.Text(side+"b"+side))
+}
+
+func TestTextDoesNotCopyAHugeText(t *testing.T) {
+	text := strings.Repeat("k", 8<<20+1)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	short := shorten.Text(text)
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(len(text)/2))
+	sum := sha256.Sum256([]byte(text))
+	require.Contains(t, short, fmt.Sprintf("#%x)", sum[:8]))
 }
 
 func TestLoggerShortensKeysAlsoInErrors(t *testing.T) {
