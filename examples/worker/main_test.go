@@ -4,16 +4,17 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/alicebob/miniredis/v2"
+	"github.com/alicebob/miniredis/v2/server"
+	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
-	"github.com/redislock/redislock/internal/testsupport/adaptertest"
-	"github.com/redislock/redislock/internal/testsupport/redistest"
 )
 
 func TestProgramExportsOnAnEmbeddedRedis(t *testing.T) {
@@ -33,9 +34,9 @@ func TestProgramExportsOnAnEmbeddedRedis(t *testing.T) {
 }
 
 func TestWrongPasswordEndsTheProgram(t *testing.T) {
-	server := miniredis.RunT(t)
-	server.RequireAuth("right")
-	t.Setenv("REDIS_URL", "redis://:wrong@"+server.Addr())
+	guarded := miniredis.RunT(t)
+	guarded.RequireAuth("right")
+	t.Setenv("REDIS_URL", "redis://:wrong@"+guarded.Addr())
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()
 	require.ErrorContains(t, start(ctx, slog.Default()), "WRONGPASS")
@@ -46,9 +47,32 @@ func TestMalformedURLIsNotPrinted(t *testing.T) {
 	require.EqualError(t, start(t.Context(), slog.Default()), "REDIS_URL: not a valid URL")
 }
 
+// justStarted returns a client of a Redis in which the restart guard finds no history.
+func justStarted(t *testing.T) *redis.Client {
+	fresh := miniredis.RunT(t)
+	conn, err := fresh.Dial() // with which the server begins
+	require.NoError(t, err)
+	require.NoError(t, conn.Close())
+	fresh.Server().SetPreHook(func(c *server.Peer, command string, args ...string) bool {
+		asked := command == "INFO" && slices.Equal(args, []string{"replication"})
+		if asked {
+			c.WriteBulk("role:master\r\nmaster_replid:0\r\n")
+		}
+		return asked
+	})
+	client := redis.NewClient(&redis.Options{Addr: fresh.Addr()})
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
 func TestWorkerIsQuietInTheGuardsPause(t *testing.T) {
-	client := redistest.Start(t).Client(nil)
-	locks := adaptertest.Manager(t, client, redislock.WithRestartGuard(time.Hour))
+	if strconv.IntSize < 64 {
+		t.Skip("the in-process Redis would cut the guard's times short")
+	}
+	client := justStarted(t)
+	locks, err := redislock.NewLockManager(client, redislock.WithRestartGuard(time.Hour))
+	require.NoError(t, err)
+	defer locks.Close()
 	require.Eventually(t, func() bool {
 		_, err := locks.TryLock(t.Context(), "first", ttl)
 		_, paused := errors.AsType[*redislock.PauseError](err)
