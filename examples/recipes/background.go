@@ -2,19 +2,39 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log"
+	"sync"
 	"time"
 
 	"github.com/redislock/redislock"
 )
 
-// later runs a job that its caller does not wait for. With a session of its own, the job waits for its turn, even if the
-// caller has the order's lock. WithReentry would run both side by side.
-func later(ctx context.Context, locks *redislock.LockManager, order string, job func(context.Context) error) {
-	ctx = locks.Session(context.WithoutCancel(ctx))
-	go func() {
-		if err := locks.Do(ctx, "order:"+order, 10*time.Second, job); err != nil {
+// A background runs jobs that their callers do not wait for.
+type background struct {
+	locks *redislock.LockManager
+	jobs  sync.WaitGroup
+}
+
+// Later starts a job. With a session of its own, the job waits for its turn, even if the caller has the order's lock.
+// WithReentry would run both side by side.
+func (b *background) Later(ctx context.Context, order string, job func(context.Context) error) {
+	ctx = b.locks.Session(context.WithoutCancel(ctx))
+	b.jobs.Go(func() {
+		if err := b.locks.Do(ctx, "order:"+order, 10*time.Second, job); err != nil {
 			log.Print(err)
 		}
-	}()
+	})
+}
+
+// Shutdown takes the place of the manager's Shutdown in main, which would turn away the jobs that still wait for their turn.
+func (b *background) Shutdown(ctx context.Context) error {
+	done := make(chan struct{})
+	go func() { b.jobs.Wait(); close(done) }()
+	select {
+	case <-done:
+		return b.locks.Shutdown(ctx)
+	case <-ctx.Done():
+		return errors.Join(errors.New("some jobs have not finished"), b.locks.Shutdown(ctx))
+	}
 }

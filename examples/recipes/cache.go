@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -12,17 +14,21 @@ import (
 
 const loadTime = 5 * time.Second
 
+var errNoAnswer = errors.New("the cache does not answer")
+
 // prices are cached for a minute. Then one caller, across all instances, reloads them
 // while the others wait.
 func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Client, load func(context.Context) (string, error)) (string, error) {
 	entry := "cache:" + locks.Prefix() + "prices"
-	return redislock.Once(ctx, locks, "load:prices", 10*time.Second,
+	value, err := redislock.Once(ctx, locks, "load:prices", 10*time.Second,
 		func(ctx context.Context) (value string, found bool, err error) {
+			ctx, cancel := context.WithTimeout(ctx, loadTime) // ends the client's retries
+			defer cancel()
 			value, err = cache.Get(ctx, entry).Result()
-			if errors.Is(err, redis.Nil) {
-				return "", false, nil
+			if _, replied := errors.AsType[redis.Error](err); err != nil && !replied {
+				return "", false, fmt.Errorf("%w: %w", errNoAnswer, err)
 			}
-			return value, err == nil, err
+			return value, err == nil, nil // a refusal counts as a miss, and the lock's request tells why
 		},
 		func(ctx context.Context) (string, error) {
 			// The load gets a time of its own, as a request's deadline may be too short.
@@ -32,7 +38,14 @@ func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Clie
 			if err != nil {
 				return "", err
 			}
-			return value, cache.Set(ctx, entry, value, time.Minute).Err()
+			if err := cache.Set(ctx, entry, value, time.Minute).Err(); err != nil {
+				slog.Warn("the prices are not cached", "err", err)
+			}
+			return value, nil
 		},
 		redislock.WithWaitTimeout(loadTime)) // bounds the wait for others and for Redis, not this caller's load
+	if errors.Is(err, errNoAnswer) && ctx.Err() == nil { // Once never reports a function's error as an outage
+		return "", fmt.Errorf("%w: %w", redislock.ErrUnavailable, err)
+	}
+	return value, err
 }

@@ -81,6 +81,35 @@ func TestOutageAfterABusyTenantIsAnOutage(t *testing.T) {
 	})
 }
 
+func TestCacheReportsAnOutage(t *testing.T) {
+	inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) {
+		cache := locks.Client()
+		fail()
+		began := time.Now()
+		_, err := prices(t.Context(), locks.LockManager, cache, nil)
+		require.ErrorIs(t, err, redislock.ErrUnavailable)
+		require.LessOrEqual(t, time.Since(began), loadTime)
+		time.Sleep(time.Minute) // for the client's dials
+	})
+}
+
+func TestOutageDuringALoadServesItsCallerAndTellsTheWaiters(t *testing.T) {
+	inEachOutage(t, func(t *testing.T, locks *redislocktest.Manager, fail func()) {
+		log, cache, waiter := adaptertest.DefaultTranscript(t), locks.Client(), make(chan error, 1)
+		value, err := prices(t.Context(), locks.LockManager, cache, func(context.Context) (string, error) {
+			go func() { _, err := prices(t.Context(), locks.LockManager, cache, nil); waiter <- err }()
+			time.Sleep(time.Second)
+			fail()
+			return "1, 2, 3", nil
+		})
+		require.NoError(t, err)
+		require.Equal(t, "1, 2, 3", value)
+		require.ErrorIs(t, <-waiter, redislock.ErrUnavailable)
+		require.Contains(t, log.String(), "not cached")
+		time.Sleep(time.Minute) // for the client's dials
+	})
+}
+
 // afterMove is a bank that calls a function when it has moved money.
 type afterMove struct {
 	ledger

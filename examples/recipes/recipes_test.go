@@ -417,7 +417,7 @@ func TestJobInTheBackgroundWaitsForItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		locks, ran := redislocktest.New(t), make(chan error, 1)
 		require.NoError(t, locks.Do(t.Context(), "order:42", time.Minute, func(ctx context.Context) error {
-			later(ctx, locks.LockManager, "42", func(ctx context.Context) error { ran <- ctx.Err(); return nil })
+			(&background{locks: locks.LockManager}).Later(ctx, "42", func(ctx context.Context) error { ran <- ctx.Err(); return nil })
 			time.Sleep(20 * time.Second)
 			require.Empty(t, ran)
 			return nil
@@ -425,6 +425,25 @@ func TestJobInTheBackgroundWaitsForItsCaller(t *testing.T) {
 		require.NoError(t, <-ran)
 		synctest.Wait()
 	})
+}
+
+func TestStopFinishesTheJobsInTheBackgroundOrFails(t *testing.T) {
+	for count, fits := range map[int32]bool{10: true, 30: false} {
+		synctest.Test(t, func(t *testing.T) {
+			adaptertest.DefaultTranscript(t)
+			jobs := &background{locks: redislocktest.New(t).Another()}
+			var finished atomic.Int32
+			for range count {
+				jobs.Later(t.Context(), "42", func(context.Context) error { time.Sleep(time.Second); finished.Add(1); return nil })
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			defer cancel()
+			err := jobs.Shutdown(ctx)
+			require.Equal(t, fits, err == nil, err)
+			require.Equal(t, fits, finished.Load() == count)
+			jobs.jobs.Wait()
+		})
+	}
 }
 
 func TestPricesAreLoadedOnce(t *testing.T) {
