@@ -128,6 +128,33 @@ func TestOnceLooksBeforeItFailsOnlyIfALoadHasSucceeded(t *testing.T) {
 	}
 }
 
+// Nothing is stored. After the second load, get fails slowly.
+func TestOnceWaitersDoNotQueueForAFailingGet(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		broken, began := errors.New("cache is down"), time.Now()
+		var loads, failed atomic.Int64
+		get := func(context.Context) (int, bool, error) {
+			if loads.Load() < 2 {
+				return 0, false, nil
+			}
+			time.Sleep(5 * time.Second)
+			return 0, false, broken
+		}
+		load := func(context.Context) (int, error) { time.Sleep(time.Second); loads.Add(1); return 0, nil }
+		var all sync.WaitGroup
+		for range 10 {
+			all.Go(func() {
+				if _, err := redislock.Once(ctx, b.Manager, "entry", time.Minute, get, load); errors.Is(err, broken) {
+					failed.Add(1)
+				}
+			})
+		}
+		all.Wait()
+		require.EqualValues(t, 8, failed.Load())
+		require.Equal(t, 12*time.Second, time.Since(began), "two loads, one get for all, and a last get of each")
+	})
+}
+
 func TestOnceTimeoutErrorNamesTheWholeTimeout(t *testing.T) {
 	onEachBackend(t, func(t *testing.T, p pair) {
 		defer harness.Acquire(t, p.other, "entry", time.Hour).Unlock()
