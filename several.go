@@ -14,7 +14,7 @@ import (
 // Free keys take one round trip for every 1,000. LockAll waits for taken keys one after another, in the order
 // of their names in Redis, while it keeps and renews the keys that sort earlier. Calls to LockAll therefore never
 // deadlock with each other, in whatever order they list their keys. A caller that already holds another lock when it
-// calls [LockManager.Lock] or LockAll can still deadlock.
+// calls [LockManager.Lock] or LockAll can still deadlock. If many calls want overlapping sets of keys, see [WithYield].
 //
 // A key that is listed twice counts once. ttl and the options work as for Lock and apply to all keys together: the lease
 // and the maxHold of [WithAutoRenew] begin when the last key is acquired. Of more than 1,000 keys, some have begun their
@@ -57,6 +57,22 @@ func (m *LockManager) DoAll(ctx context.Context, keys []string, ttl time.Duratio
 		return err
 	}
 	return l.lock.Run(l, fn)
+}
+
+// WithYield makes a call for several keys release its earlier keys when it must wait for another, and try them again at its
+// turn. It does so at most three times, and then keeps them as other calls do, so it cannot starve.
+//
+// Use it if many calls want overlapping sets of keys, such as transfers or carts, and wait for keys that other waiters only
+// keep. Do not use it if a call's keys are always busy and its wait is short, or if the work takes only a few round trips:
+// each yield costs the call its turn, and more requests.
+//
+// Calls with and without the option can share keys, and never deadlock with each other. The option has no effect on a call for
+// more than 64 keys, or on [LockManager.TryLockAll]. Calls for a single key refuse it. Default: a waiter keeps its earlier keys.
+func WithYield() LockOption {
+	return func(o *lock.LockOptions) error {
+		o.Yield = true
+		return nil
+	}
 }
 
 // Tokens returns the fencing token for each of the lock's keys, indexed by the key in Redis, prefix included. It

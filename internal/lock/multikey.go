@@ -15,6 +15,9 @@ import (
 // one that failed, waits in line for the failed key, and requests all again. Very many keys are requested in chunks,
 // one after another, so that the renewals of other locks do not wait long for the mutex or for Redis.
 //
+// With WithYield, it releases the keys before the failed one too, and tries them again at its turn: see yieldParts. It then
+// holds a later key during those tries, but a try waits for no other caller.
+//
 // Invariants:
 //   - A caller that waits for a key holds no key that sorts after it. The order is the same in all programs and must
 //     never change: bytewise, by the whole name in Redis. So callers cannot wait for each other in a cycle: one of them
@@ -31,7 +34,9 @@ type multiKey struct {
 	lost    chan struct{}           // signals that a key was lost during the wait for another
 
 	// Guarded by the manager's mutex, and written by acquireAll alone.
-	locks []*Lock // the parts for the first keys: the held ones, then the requested ones
+	locks   []*Lock // the parts for the first keys: the held or yielded ones, then the requested ones
+	yielded int     // how many of the first parts were released for the latest wait, and are yet to be tried again
+	yields  int     // for how many waits parts were released
 
 	nextExpiryCheck time.Time // no part expires before this time; guarded by the manager's mutex
 	keysGone        uint64    // Table.keysGone when no part's key was gone; guarded likewise

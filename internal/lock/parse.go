@@ -48,7 +48,7 @@ func (table *Table) applyOptions(call string, ttl time.Duration, opts []LockOpti
 	o.Value, o.Steals, o.Proclaim = strings.Clone(o.Value), strings.Clone(o.Steals), strings.Clone(o.Proclaim) // see KeyOf
 	if err := cmp.Or(
 		o.checkHoldTimes(ttl, &table.Opts), o.checkSharing(call), o.checkWait(call), o.checkLinger(call, ttl),
-		o.checkNote(), o.checkSteal(call), o.checkReentry(call), o.checkLeading(call),
+		o.checkNote(), o.checkSteal(call), o.checkReentry(call), o.checkLeading(call), o.checkYield(call),
 	); err != nil {
 		return err
 	}
@@ -114,6 +114,17 @@ func (o *LockOptions) checkWait(call string) error {
 	return nil
 }
 
+func (o *LockOptions) checkYield(call string) error {
+	if o.Yield && !isMultiKeyCall(call) {
+		return errs.Invalid("WithYield: only for several keys, not for %s", call)
+	}
+	return nil
+}
+
+func isMultiKeyCall(call string) bool {
+	return call == CallLockAll || call == CallTryLockAll || call == CallDoAll
+}
+
 func (o *LockOptions) checkSteal(call string) error {
 	switch {
 	case o.Steals == "":
@@ -132,7 +143,7 @@ func (o *LockOptions) checkReentry(call string) error {
 	case !o.Reenters:
 	case o.Share != nil && o.Share.Mode != mode.Shared:
 		return errs.Invalid("WithReentry: not supported for permits")
-	case call == CallLockAll, call == CallTryLockAll, call == CallDoAll, call == CallLead, call == CallResume:
+	case isMultiKeyCall(call), call == CallLead, call == CallResume:
 		return errs.Invalid("WithReentry: not supported by %s", call)
 	case o.Value != "", o.MinHold > 0, o.Note != nil:
 		return errs.Invalid("WithReentry: cannot be combined with WithValue, WithMinHold or WithNote")
@@ -171,7 +182,7 @@ func (o *LockOptions) checkLinger(call string, ttl time.Duration) error {
 	case o.Linger == 0:
 	case o.LingerFor() > ttl/10:
 		return errs.Invalid("WithLinger: %v is more than a tenth of the ttl %v", o.LingerFor(), ttl)
-	case o.Share != nil, call == CallLockAll, call == CallTryLockAll, call == CallDoAll, call == CallLead, call == CallResume:
+	case o.Share != nil, isMultiKeyCall(call), call == CallLead, call == CallResume:
 		return errs.Invalid("WithLinger: not supported by %s", call)
 	case o.Value != "", o.MinHold > 0, o.Note != nil, o.Steals != "", o.Reenters:
 		return errs.Invalid("WithLinger: cannot be combined with WithValue, WithMinHold, WithNote, WithSteal or WithReentry")

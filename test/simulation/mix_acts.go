@@ -367,7 +367,7 @@ func (a *actor) several() {
 	keys = keys[:2+a.random.IntN(2)]
 	call := pick(a.random, "LockAll", "DoAll", "TryLockAll")
 	c := a.claim(call, keys...)
-	opts := a.options(c, call != "TryLockAll")
+	opts := append(a.options(c, call != "TryLockAll"), a.optionsOfSeveral(c)...)
 	ctx, cancel := a.context()
 	defer cancel()
 	switch call {
@@ -383,6 +383,17 @@ func (a *actor) several() {
 	_ = a.do(ctx, c, func(fn func(context.Context) error) error {
 		return uses(a.manager.DoAll)(ctx, keys, c.ttl, fn, opts...)
 	}, a.working(c))
+}
+
+// optionsOfSeveral returns further options for a call for several keys.
+func (a *actor) optionsOfSeveral(c *claim) (opts []redislock.LockOption) {
+	if a.oneIn(2) {
+		opts = append(opts, uses(redislock.WithYield)())
+	}
+	if a.oneIn(8) {
+		opts = append(opts, redislock.WithNote(map[string]string{"job": c.name}))
+	}
+	return opts
 }
 
 // reenter acquires a key that its session holds.

@@ -66,7 +66,7 @@ func (a *actor) step(ctx context.Context) {
 	_ = a.do(ctx, c, func(fn func(context.Context) error) error {
 		switch call {
 		case "DoAll":
-			return m.DoAll(ctx, keys, c.ttl, fn, opts...)
+			return m.DoAll(ctx, keys, c.ttl, fn, append(opts, a.optionsOfSeveral(c)...)...)
 		case "RDo":
 			return m.RDo(ctx, mainKey, c.ttl, fn, opts...)
 		case "Semaphore.Do":

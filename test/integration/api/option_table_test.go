@@ -74,6 +74,7 @@ var tableOptions = map[string]redislock.LockOption{
 	"WithAutoRenew":   redislock.WithAutoRenew(time.Hour),
 	"WithLossMargin":  redislock.WithLossMargin(time.Second),
 	"WithWaitTimeout": redislock.WithWaitTimeout(time.Second),
+	"WithYield":       redislock.WithYield(),
 	"WithMinHold":     redislock.WithMinHold(time.Second),
 	"WithLinger":      redislock.WithLinger(10 * time.Millisecond),
 	"WithReentry":     redislock.WithReentry(),

@@ -69,6 +69,21 @@ func suiteSeveralKeysAreWaitedFor(t *testing.T, on *site) {
 	require.NoError(t, holder.Unlock())
 }
 
+// Who yields waits for a key without those before it, and gives that key up again to wait for one of them.
+func suiteEarlierKeysAreYielded(t *testing.T, on *site) {
+	m, other, names := on.manager(t), on.manager(t), on.severalKeys(t, 2)
+	second := harness.Acquire(t, other, names[1], time.Minute)
+	l := m.LockAll(ctx, names, time.Minute, redislock.WithYield())
+	harness.Eventually(t, "the first key was yielded", func() bool { return m.Stats().Released > 0 })
+	first := harness.Acquire(t, other, names[0], time.Minute)
+	require.NoError(t, second.Unlock())
+	harness.Eventually(t, "the second key was given up", func() bool { return m.Stats().Released > 1 })
+	harness.Serve(t, other.Lock(ctx, names[1], time.Minute))
+	require.False(t, harness.IsClosed(l.Settled()))
+	require.NoError(t, first.Unlock())
+	harness.Serve(t, l)
+}
+
 func suiteOneOfSeveralKeysIsDeleted(t *testing.T, on *site) {
 	m, names := on.manager(t), on.severalKeys(t, 3)
 	l := harness.AcquireAll(t, m, names, 3*time.Second, redislock.WithAutoRenew(time.Hour))
@@ -81,7 +96,7 @@ func suiteOneOfSeveralKeysIsDeleted(t *testing.T, on *site) {
 }
 
 // G16: sixty callers of three managers want two of six keys each, named in either order. Nobody waits
-// for ever, each key has one holder at a time, and every caller is served each time.
+// for ever, each key has one holder at a time, and every caller is served each time. Half of the callers yield.
 func suiteCrowdWantsTwoKeysEach(t *testing.T, on *site) {
 	const keys = 6
 	callers, rounds := harness.Rounds(60), 2
@@ -89,6 +104,10 @@ func suiteCrowdWantsTwoKeysEach(t *testing.T, on *site) {
 	var rooms [keys]harness.Room
 	var wg sync.WaitGroup
 	for c := range callers {
+		var opts []redislock.LockOption
+		if c/keys%2 == 0 {
+			opts = append(opts, redislock.WithYield())
+		}
 		wg.Go(func() {
 			for i := 0; i < rounds; i++ {
 				first := (c + i) % keys
@@ -102,7 +121,7 @@ func suiteCrowdWantsTwoKeysEach(t *testing.T, on *site) {
 						defer rooms[k].Leave()
 					}
 					return l.Err()
-				})
+				}, opts...)
 				if !ran && harness.Excused(err, before) {
 					i--
 					continue

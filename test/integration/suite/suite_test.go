@@ -86,6 +86,7 @@ var suite = []struct {
 	// suite_several_test.go
 	{"SeveralKeys", suiteSeveralKeys},
 	{"SeveralKeysAreWaitedFor", suiteSeveralKeysAreWaitedFor},
+	{"EarlierKeysAreYielded", suiteEarlierKeysAreYielded},
 	{"OneOfSeveralKeysIsDeleted", suiteOneOfSeveralKeysIsDeleted},
 	{"CrowdWantsTwoKeysEach", suiteCrowdWantsTwoKeysEach},
 	// suite_switching_test.go
