@@ -38,6 +38,10 @@ func (l *Lock) stopWaiting(reason error, overdue bool) {
 	}
 }
 
+// AbandonLateGrant fails a lease whose grant has come after the end of its context, but got the mutex before contextEnded did.
+// The call gets the error that it would have had in the other order.
+func (l *Lease) AbandonLateGrant() { l.caller.stopWaiting(errs.FromContext(l.Ctx(), nil), false) }
+
 // whyUnserved returns why Redis has not served a call that has waited for nothing else, or nil if it has not had the time.
 func (l *Lock) whyUnserved(overdue bool) error {
 	failure := cmp.Or(l.InRedis().Failure(), l.Trouble())
