@@ -1,6 +1,7 @@
 package api
 
 import (
+	"strconv"
 	"testing"
 	"time"
 
@@ -39,4 +40,22 @@ func TestErrorSaysThatAPasswordIsMissing(t *testing.T) {
 	require.ErrorContains(t, err, "the server wants a password")
 	_, err = m.Acquire(ctx, "key", time.Minute)
 	require.ErrorContains(t, err, "the server wants a password")
+}
+
+// Redis answers the first long command of a client without a password, and closes the connection.
+func TestMissingPasswordIsNoOutageForAnyCallOfABatch(t *testing.T) {
+	harness.Parallel(t)
+	server := redistest.Start(t)
+	require.NoError(t, server.Client(nil).ConfigSet(ctx, "requirepass", "secret").Err())
+	m, err := redislock.NewLockManager(server.Client(nil))
+	require.NoError(t, err)
+	defer m.Close()
+	var locks []*redislock.Lock
+	for i := range 20 {
+		locks = append(locks, m.Lock(ctx, strconv.Itoa(i), time.Minute))
+	}
+	for _, l := range locks {
+		require.ErrorContains(t, l.Wait().Err, "the server wants a password")
+		require.NotErrorIs(t, l.Wait().Err, redislock.ErrUnavailable)
+	}
 }
