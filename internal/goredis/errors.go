@@ -21,5 +21,13 @@ func IsUnhealthyTopology(err error) bool {
 // It prevents a Sentinel's reply from being taken for the master's reply to a request that was never sent. If the text
 // changes, that is what happens.
 func IsNoMasterNamed(err error) bool {
-	return strings.Contains(err.Error(), "redis: all sentinels specified in configuration are unreachable")
+	return strings.Contains(err.Error(), noSentinels)
 }
+
+// IsNoSentinelReached reports whether an error, which is not nil, says that the Sentinels are unreachable, and gives no cause. A
+// cluster client for Sentinel returns that if they have named the master, and are gone when it asks for the replicas.
+//
+// It prevents that outage from passing for an unknown error. If the text changes, that is what happens.
+func IsNoSentinelReached(err error) bool { return strings.HasSuffix(err.Error(), noSentinels) }
+
+const noSentinels = "redis: all sentinels specified in configuration are unreachable"

@@ -167,6 +167,14 @@ func TestClientAndProxyErrorsAreTransient(t *testing.T) {
 	require.Equal(t, Unanswered, Classify(errorReply("ERR server connection close")))
 }
 
+// A cluster client for Sentinel drops the cause if the Sentinels go away before it has asked for the replicas.
+func TestUnreachableSentinelsAreAnOutageUnlessTheyRefuse(t *testing.T) {
+	const text = "redis: all sentinels specified in configuration are unreachable"
+	require.True(t, IsOutage(errors.New(text)))
+	require.False(t, IsOutage(fmt.Errorf(text+": %w", errorReply("WRONGPASS invalid username-password pair"))))
+	require.False(t, IsOutage(fmt.Errorf(text+": %w", errors.New("tls: failed to verify certificate"))))
+}
+
 // How a connection ends depends on its kind, and on whether a read or a write meets the end first.
 func TestEveryBrokenConnectionIsAnOutage(t *testing.T) {
 	reset := os.NewSyscallError("read", syscall.ECONNRESET)
