@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/redislock/redislock/internal/base"
 	"github.com/redislock/redislock/internal/errs"
@@ -24,6 +25,8 @@ type Member interface {
 	HasPostponed() bool // reports whether a request that the server has refused is to be sent again
 	ReleaseUnanswered() // submits releases for unanswered requests, as Close stops waiting for them
 	Unsubscribe()       // closes the subscription; called without the mutex
+
+	KeepsAnswering(since time.Time) bool // reports whether more replies are to be expected
 }
 
 // A ServerSet is all the servers of a manager. It is guarded by the manager's mutex.
@@ -114,6 +117,11 @@ func (set *ServerSet[S]) IsSettled() bool { return set.trueForEnoughServers(S.Is
 
 // AnyPostponed reports whether a server has refused a request that will be sent again.
 func (set *ServerSet[S]) AnyPostponed() bool { return slices.ContainsFunc(set.Servers, S.HasPostponed) }
+
+// IsProgressing reports whether a server that has requests left keeps answering since the given time.
+func (set *ServerSet[S]) IsProgressing(since time.Time) bool {
+	return slices.ContainsFunc(set.Servers, func(s S) bool { return !s.IsDone() && s.KeepsAnswering(since) })
+}
 
 // BlamesRedis is verdict.BlamesRedis, for package lock, which does not depend on Redis.
 func (*ServerSet[S]) BlamesRedis(err error) bool { return verdict.BlamesRedis(err) }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -22,6 +23,7 @@ type unusedMethods interface {
 	HasEnded() bool
 	IsDone() bool
 	HasPostponed() bool
+	KeepsAnswering(time.Time) bool
 	ReleaseUnanswered()
 	Unsubscribe()
 }

@@ -142,3 +142,24 @@ func TestShutdownDoesNotWaitToDequeueFromAnUnresponsiveServer(t *testing.T) {
 		require.Less(t, time.Since(began), 2500*time.Millisecond)
 	})
 }
+
+// A reply takes longer than Shutdown waits for a silent server, and longer than Close waits.
+func TestShutdownGoesOnWhileRedisAnswers(t *testing.T) {
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		other := b.Another(t).Manager
+		harness.Acquire(t, other, "key", time.Hour)
+		b.Delay.Store(int64(2500 * time.Millisecond))
+		for range 3 {
+			b.Manager.Lock(ctx, "key", time.Hour)
+		}
+		time.Sleep(time.Minute)
+		waiters := func() int {
+			info, err := other.Inspect(ctx, "key")
+			require.NoError(t, err)
+			return info.QueueLen
+		}
+		require.Equal(t, 3, waiters())
+		require.NoError(t, b.Manager.Shutdown(ctx))
+		require.Zero(t, waiters())
+	})
+}
