@@ -61,7 +61,8 @@ const (
 	// EventAcquired means that the lock is held.
 	EventAcquired
 
-	// EventFailed means that the call ended without the lock, for the reason in [Event.Err].
+	// EventFailed means that the call ended without the lock, for the reason in [Event.Err]. That includes a turn that
+	// [LockManager.Do] passes on.
 	EventFailed
 
 	// EventExtended means that [WithAutoRenew] or [Lock.Extend] extended the lease, or that the manager made up for a late
@@ -186,7 +187,7 @@ type Counts struct {
 	Queued       uint64        // calls that found the key taken, and had to wait for their turn
 	WaitDuration time.Duration // total wait of the calls that acquired a lock
 	Taken        uint64        // calls of [LockManager.TryLock] and [LockManager.TryDo] that found the key taken
-	Failed       uint64        // other calls that ended without the lock
+	Failed       uint64        // other calls that ended without the lock, or passed their turn on
 	Deadlocks    uint64        // failed calls that gave way in a deadlock
 
 	Extended         uint64 // extensions of a lease

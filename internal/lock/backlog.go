@@ -77,29 +77,39 @@ func (bs *backlogs) recordFinished(key string, t turn) {
 	}
 }
 
-// passTurnIfLate returns why the lock's function is not to begin, or nil. The caller does not hold the mutex, and releases
-// the lock either way.
-func (l *Lock) passTurnIfLate(ctx context.Context) error {
+// passTurnIfLate reports whether a lock that has just been granted comes too late for its caller's function. If so, the call
+// has failed: Run only releases the lock, and a call for several keys gives up.
+func (l *Lock) passTurnIfLate(now time.Time) bool {
 	table := l.table
-	if !table.backlogs.active.Load() || l.call == CallOnce {
-		return nil
+	if !table.backlogs.active.Load() || !l.queued || l.call != CallDo && l.call != CallRDo && l.call != CallDoAll {
+		return false
 	}
-	deadline, ok := ctx.Deadline()
-	now := time.Now()
-	left, t := deadline.Sub(now), turn{waited: now.Sub(l.Began), began: now, ended: now, wasted: true}
-	if !ok || left >= t.waited {
-		return nil
+	call := l.whole()
+	left, t := l.deadline-table.offset(now), turn{waited: now.Sub(call.Began), began: now, ended: now, wasted: true}
+	if left >= t.waited {
+		return false
 	}
-	table.Mu.Lock()
-	defer table.Mu.UnlockAndRun()
-	awaited := l.longestAwaited()
-	b := table.backlogs.of(awaited.Key, now)
-	if b == nil || b.need == 0 || left >= b.need || !awaited.queued {
-		return nil
+	key := call.longestAwaited().Key
+	b := table.backlogs.of(key, now)
+	if b == nil || b.need == 0 || left >= b.need {
+		return false
 	}
 	b.expires = t.streakEnd()
-	table.reportTurn(awaited.Key, t) // the key is no less crowded than before
+	table.reportTurn(key, t) // the key is no less crowded than before
 	l.WaiveMinHold()
 	late := fmt.Errorf("the key is crowded, and its turn came with only %v left", max(left, 0).Round(time.Millisecond))
-	return table.NewError(l.call, awaited.Key, errs.GiveUp(errs.Causes(errs.ErrNotAcquired, late, context.DeadlineExceeded), nil))
+	reason := errs.GiveUp(errs.Causes(errs.ErrNotAcquired, late, context.DeadlineExceeded), nil)
+	if l.part {
+		call.multiKey.end(reason)
+	}
+	l.reportPassed(table.NewError(l.call, l.Key, reason), now)
+	return true
+}
+
+// passedTurn returns the error of a call whose turn was passed on, or nil. The caller does not hold the mutex.
+func (l *Lock) passedTurn() error {
+	if l.limits&turnPassed == 0 {
+		return nil
+	}
+	return l.extra.passed // both were set before the caller got its result
 }

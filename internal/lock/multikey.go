@@ -57,6 +57,14 @@ func (l *Lock) partsSession() *session {
 	return l.multiKey.session
 }
 
+// whole returns the multi-key lock of which l is a part, or else l.
+func (l *Lock) whole() *Lock {
+	if l.part {
+		return l.extra.scope.lock
+	}
+	return l
+}
+
 // lockOn returns l's lock on a key: l itself, one of its parts, or nil.
 func (l *Lock) lockOn(key string) *Lock {
 	if l.multiKey == nil {

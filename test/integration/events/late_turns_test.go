@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -120,6 +121,49 @@ func TestLateTurnIsPassedOn(t *testing.T) {
 		require.ErrorContains(t, err, "the key is crowded")
 		require.Zero(t, s.m.Stats().Held)
 	})
+}
+
+func TestPassedTurnCountsAsAFailedCall(t *testing.T) {
+	work := func(context.Context) error { return nil }
+	for name, call := range map[string]func(context.Context, *redislock.LockManager) error{
+		"Do": func(ctx context.Context, m *redislock.LockManager) error { return m.Do(ctx, "sale", time.Minute, work) },
+		"RDo": func(ctx context.Context, m *redislock.LockManager) error {
+			return m.RDo(ctx, "sale", time.Minute, work)
+		},
+		"DoAll": func(ctx context.Context, m *redislock.LockManager) error {
+			return m.DoAll(ctx, []string{"sale"}, time.Minute, work)
+		},
+		"Do with a wait timeout": func(ctx context.Context, m *redislock.LockManager) error {
+			return m.Do(ctx, "sale", time.Minute, work, redislock.WithWaitTimeout(1100*time.Millisecond))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			observed(t, func(t *testing.T, b *harness.Bubble, w *eventRecorder) {
+				stage{t, b.Manager}.waste(3)
+				holder := harness.Acquire(t, b.Another(t).Manager, "sale", time.Minute)
+				time.AfterFunc(time.Second, func() { assert.NoError(t, holder.Unlock()) })
+				before, told := b.Manager.Stats(), len(w.of("sale"))
+				request, cancel := context.WithTimeout(t.Context(), 1300*time.Millisecond)
+				defer cancel()
+				err := call(request, b.Manager)
+				require.ErrorContains(t, err, "the key is crowded")
+				require.ErrorIs(t, err, redislock.ErrNotAcquired)
+				require.Empty(t, b.Taken("sale"))
+
+				want, after := before.Counts, b.Manager.Stats()
+				want.Queued++
+				want.Failed++
+				want.Taken = after.Taken // DoAll tries its keys first
+				require.Equal(t, want, after.Counts)
+				events := w.of("sale")[told:]
+				id := events[len(events)-1].ID // the holder and the try of DoAll have others
+				events = slices.DeleteFunc(events, func(e redislock.Event) bool { return e.ID != id })
+				require.Equal(t, []redislock.EventKind{redislock.EventQueued, redislock.EventFailed}, kindsOf(events))
+				require.EqualError(t, events[1].Err, err.Error())
+				require.Equal(t, time.Second, events[1].Wait)
+			})
+		})
+	}
 }
 
 func TestPassedTurnKeepsNoMinHold(t *testing.T) {
