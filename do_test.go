@@ -75,7 +75,7 @@ func TestErrNotReleasedMarksTheErrorOfAnUnlock(t *testing.T) {
 		})
 		require.ErrorIs(t, inner, redislock.ErrNotReleased)
 		require.ErrorIs(t, err, inner)
-		require.NotErrorIs(t, err, redislock.ErrNotReleased, "a program would take that for a success of the function")
+		require.ErrorIs(t, err, redislock.ErrNotReleased)
 		require.NotErrorIs(t, err, redislock.ErrUnavailable, "the function has begun")
 	})
 }

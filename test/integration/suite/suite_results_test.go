@@ -70,13 +70,13 @@ func suiteErrorsOfOtherCalls(t *testing.T, on *site) {
 		}
 	}
 
-	// A function's result keeps all but ErrNotReleased.
+	// A function's result keeps its sentinels and types.
 	result := errors.Join(redislock.ErrNotReleased, busy)
 	fails := func(context.Context) error { return result }
 	_, loaded := redislock.Once(ctx, m, free, time.Hour,
 		func(context.Context) (int, bool, error) { return 0, false, nil }, func(context.Context) (int, error) { return 0, result })
 	for _, err := range []error{loaded, m.Do(ctx, free, time.Hour, fails), m.Lead(ctx, free, time.Hour, fails)} {
-		require.NotErrorIs(t, err, redislock.ErrNotReleased)
+		require.ErrorIs(t, err, redislock.ErrNotReleased)
 		require.ErrorIs(t, err, redislock.ErrNotAcquired)
 		require.ErrorAs(t, err, new(*redislock.HeldError))
 	}
