@@ -88,6 +88,8 @@ var notPlayed = map[string]string{
 
 	"Error.As":                     "errors.As calls it",
 	"PauseError.Error":             prints,
+	"PauseError.Is":                "errors.Is calls it",
+	"ReplicationError.Is":          "errors.Is calls it",
 	"PauseError.RetryAfter":        "only reads a field",
 	"ReplicationError.Error":       prints,
 	"ReplicationError.Unconfirmed": "is constant",

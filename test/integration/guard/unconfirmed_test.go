@@ -18,7 +18,7 @@ import (
 
 func isUnconfirmed(err error) bool {
 	cause, found := errors.AsType[*redislock.ReplicationError](err)
-	return found && cause.Unconfirmed() && errors.As(err, new(interface{ Unconfirmed() bool }))
+	return found && cause.Confirmed < cause.Required && cause.Timeout > 0 && cause.Unconfirmed() && errors.As(err, new(interface{ Unconfirmed() bool }))
 }
 
 // managerInLag returns a manager with the checklist's options, whose replica confirms nothing for a while from now on.
