@@ -13,7 +13,6 @@ import (
 	"github.com/redislock/redislock"
 	"github.com/redislock/redislock/cmd/redislock/internal/connect"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
-	"github.com/redislock/redislock/cmd/redislock/internal/output"
 	"github.com/redislock/redislock/cmd/redislock/internal/scheduled"
 	"github.com/redislock/redislock/cmd/redislock/internal/supervise"
 )
@@ -23,9 +22,8 @@ import (
 // releaseWithin is how long the release may take. Only the next holder waits for it, and the lease expires anyway.
 const releaseWithin = 5 * time.Second
 
-// notAcquired tells a key that is taken from a wait that ended before Redis replied, or in which nobody won the vote of
-// a quorum, from a lack of replicas, and from a lock that was lost before the command could start. Only the first is a
-// conflict, which -E 0 and --quiet may hide.
+// notAcquired tells a key that is taken from an outage, from a vote of a quorum that nobody has won, from a lack of replicas,
+// and from a lock that was lost before the command could start. Only the first is a conflict, which -E 0 and --quiet may hide.
 func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key string, replicas connect.Replication, err error) error {
 	if _, own := errors.AsType[*exit.Error](err); own {
 		return err
@@ -40,20 +38,17 @@ func (c *claim) notAcquired(ctx context.Context, m *redislock.LockManager, key s
 	if err := unconfirmed(replicas, err); err != nil {
 		return err
 	}
-	if !taken || len(held.Info.Holders) == 0 {
+	switch {
+	case errors.Is(err, redislock.ErrUnavailable):
+		return &exit.Error{Code: exit.Unreachable, Err: err}
+	case !taken:
+		return err
+	case len(held.Info.Holders) == 0: // only for the message
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		switch info, silent := m.Inspect(ctx, key); {
-		case !taken && silent != nil:
-			return &exit.Error{Code: exit.Unreachable, Err: fmt.Errorf("%w: %w", err, exit.ReasonOf(silent))}
-		case !taken: // a holder may be this call itself, whose grant came late or whose reply was lost
-			return err
-		case info.FreeIn > 0:
+		if info, _ := m.Inspect(ctx, key); info.FreeIn > 0 {
 			err = fmt.Errorf("%w; it is %s", err, nobody(info))
 		}
-	}
-	if output.FlagForPolling(err.Error()) != "" {
-		return err // this process cannot join the queue, which must not go unnoticed
 	}
 	return &exit.Error{Code: c.conflict, Err: err, Usual: true}
 }

@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -97,20 +96,22 @@ func TestALockThatWasLostAtOnceIsNoConflict(t *testing.T) {
 	require.Equal(t, &exit.Error{Code: exit.Lost, Err: err}, failure(withE0.notAcquired(t.Context(), m, "key", connect.Replication{}, err)))
 }
 
-// The error imitates that of a try whose grant came too late, and has not been released yet.
-func TestATrysOwnGrantIsNoConflict(t *testing.T) {
+// Redis answers again by the time the exit code is chosen, and the key is taken, perhaps by the call's own late grant.
+func TestErrorWithoutAHolderIsNoConflict(t *testing.T) {
 	_, _, client := clitest.Serve(t)
 	m, err := redislock.NewLockManager(client)
 	require.NoError(t, err)
 	defer m.Close()
 	_, err = m.TryLock(t.Context(), "key", time.Hour)
 	require.NoError(t, err)
-	late := fmt.Errorf("%w: the lease had run out when the grant arrived", redislock.ErrNotAcquired)
 
 	withE0 := &claim{try: true, conflict: 0}
-	e, _ := errors.AsType[*exit.Error](failure(withE0.notAcquired(t.Context(), m, "key", connect.Replication{}, late)))
-	require.Contains(t, []int{exit.NotAcquired, exit.Unreachable}, e.Code, "the latter if Redis takes a second to answer")
-	require.False(t, e.Usual, "--quiet does not hide it")
+	for code, err := range map[int]error{
+		exit.Unreachable: fmt.Errorf("%w: %w", redislock.ErrNotAcquired, redislock.ErrUnavailable),
+		exit.NotAcquired: fmt.Errorf("%w: nobody has won the vote", redislock.ErrNotAcquired),
+	} {
+		require.Equal(t, &exit.Error{Code: code, Err: err}, failure(withE0.notAcquired(t.Context(), m, "key", connect.Replication{}, err)))
+	}
 }
 
 func TestKeyspaceFlagsOfAnotherApplicationAreLeftAlone(t *testing.T) {
