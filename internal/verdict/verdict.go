@@ -53,6 +53,7 @@ func BlamesRedis(err error) bool {
 		}
 	}
 	return errors.Is(err, errs.ErrNoAnswer) || // Redis is silent
+		errors.Is(err, errs.ErrNotServed) || // a cluster keeps redirecting, or late releases keep a chosen value from a majority
 		errors.Is(err, errs.ErrLate) || // each grant took longer than its lease
 		protocol.IsOutage(err) // the network has failed, or Redis has replied with LOADING, READONLY or the like
 }
