@@ -148,7 +148,7 @@ func contenders() []contender {
 		rawPeer, tokenPeer, onAutoPipeline(rawPeer, floor),
 		onAutoPipeline(tokenPeer, floor), redsyncUntuned,
 		countingPeer, asynqPeer, sortingKeys(redsyncPeer), directPeer, lingerPeer, guardPeer, replicasPeer, waitPeer, impatientPeer,
-		sheddingPeer,
+		yieldingPeer, sheddingPeer,
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // A transfer locks two accounts. A caller of LockAll keeps the first while it waits for the second, which blocks others.
-// A caller that polls for both at once holds nothing while it waits.
+// A caller that polls for both at once holds nothing while it waits, nor at first does one with WithYield.
 
 const (
 	accounts     = 20
@@ -21,8 +21,8 @@ const (
 
 var transferring = crowding{managers: 4, work: 20 * time.Millisecond, settle: 2 * time.Second, watch: 6 * time.Second}
 
-// transferRates are a moderate and a high number of transfers a second.
-var transferRates = []int{100, 250}
+// transferRates are a moderate, a high and a very high number of transfers a second.
+var transferRates = []int{100, 250, 300}
 
 func transfersName(rate int) string { return fmt.Sprint(ofTransfers, "/", rate) }
 
@@ -58,6 +58,15 @@ func transfers(rate int, quick bool) scenario {
 			return f, nil
 		},
 	}
+}
+
+// yieldingPeer releases the first account while it waits for the second.
+var yieldingPeer = contender{
+	name: "redislock, WithYield", role: variant, only: ofTransfers,
+	open:    openWithOption(openRedislock(), redislock.WithYield()),
+	best:    always(settings{}),
+	why:     whyVariant,
+	inRedis: same,
 }
 
 // sheddingPeer gives a transfer up early, so that its queues stay short.

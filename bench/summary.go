@@ -208,7 +208,7 @@ func (d *document) headlineCrowd() {
 }
 
 func (d *document) headlineTransfers() {
-	libraries := []string{redislockPeer.name, sheddingPeer.name, bsmPeer.name}
+	libraries := []string{redislockPeer.name, sheddingPeer.name, yieldingPeer.name, bsmPeer.name}
 	show := func(of func(string) summary) string {
 		return fmt.Sprintf("%s (%s)", median("finished/s", 1)(of), median(waitFigure("hot", 99), 1000)(of))
 	}
@@ -222,7 +222,9 @@ func (d *document) headlineTransfers() {
 	}
 	d.text("Transfers hold 2 of %d accounts for %g ms, or give up after %g s. Served per second (99th percentile wait, ms):",
 		accounts, millis(transferring.work), transferWait.Seconds())
-	d.table([]string{"arrivals/s", "LockAll", fmt.Sprintf("LockAll, giving up after %v", shortWait), bsmPeer.name + "'s ObtainMulti"}, rows)
+	d.table([]string{
+		"arrivals/s", "LockAll", fmt.Sprintf("LockAll, giving up after %v", shortWait), "LockAll, WithYield", bsmPeer.name + "'s ObtainMulti",
+	}, rows)
 }
 
 // figureRows returns a row for each figure whose scenario was measured.

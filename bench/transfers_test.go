@@ -48,7 +48,7 @@ func TestMaxWaitEndsTheWaitButNotTheWork(t *testing.T) {
 // While the second account is taken, LockAll would keep the first until the transfer is given up.
 func TestOthersThanLockAllLeaveTheFirstAccountFree(t *testing.T) {
 	site := startTestSite(t, single)
-	for _, c := range []contender{sheddingPeer, bsmPeer} {
+	for _, c := range []contender{sheddingPeer, yieldingPeer, bsmPeer} {
 		p, err := c.open(site.addrs(), ttl, c.best(use{}))
 		require.NoError(t, err)
 		defer p.Close()
@@ -65,14 +65,14 @@ func TestOthersThanLockAllLeaveTheFirstAccountFree(t *testing.T) {
 		<-done
 		require.NoError(t, transfer.err, c.name)
 		require.Less(t, transfer.wait, 20*time.Second, c.name)
-		require.Equal(t, c.polling, transfer.finished, "%s: only a loop tries again", c.name)
+		require.Equal(t, c.name != sheddingPeer.name, transfer.finished, "%s: only a short wait gives up", c.name)
 	}
 }
 
 func TestSummaryShowsTheTransfersThatArrived(t *testing.T) {
 	f := figures{"arrived/s": 236, "finished/s": 202, waitFigure("hot", 99): 9000}
 	r := &results{Samples: samples{{Scenario: transfersName(250), Peer: redislockPeer.name, Figures: f}}}
-	require.Contains(t, r.summary(), "| 236 | 202 (9) | – (–) | – (–) |\n")
+	require.Contains(t, r.summary(), "| 236 | 202 (9) | – (–) | – (–) | – (–) |\n")
 }
 
 // At the high rate, some transfers are given up. That does not fail the round.
@@ -85,5 +85,5 @@ func TestEachContenderRunsTheTransfers(t *testing.T) {
 		require.Positive(t, one.Figures[waitFigure("hot", 99)], one.Peer)
 		require.LessOrEqual(t, one.Figures["finished/s"], one.Figures["arrived/s"], one.Peer)
 	}
-	require.Regexp(t, `\| [\d.]+ \|( [\d.]+ \([\d.,]+\) \|){3}\n`, (&results{Samples: samples}).summary())
+	require.Regexp(t, `\| [\d.]+ \|( [\d.]+ \([\d.,]+\) \|){4}\n`, (&results{Samples: samples}).summary())
 }
