@@ -48,7 +48,7 @@ func (table *Table) applyOptions(call string, ttl time.Duration, opts []LockOpti
 	o.Value, o.Steals, o.Proclaim = strings.Clone(o.Value), strings.Clone(o.Steals), strings.Clone(o.Proclaim) // see KeyOf
 	if err := cmp.Or(
 		o.checkHoldTimes(ttl, &table.Opts), o.checkSharing(call), o.checkWait(call), o.checkLinger(call, ttl),
-		o.checkNote(), o.checkSteal(call), o.checkReentry(call), o.checkLeading(call), o.checkYield(call),
+		o.checkNote(), o.checkSteal(call), o.checkReentry(call), o.checkLeading(call), o.checkYield(call), o.checkTrusted(call),
 	); err != nil {
 		return err
 	}
@@ -117,6 +117,13 @@ func (o *LockOptions) checkWait(call string) error {
 func (o *LockOptions) checkYield(call string) error {
 	if o.Yield && !isMultiKeyCall(call) {
 		return errs.Invalid("WithYield: only for several keys, not for %s", call)
+	}
+	return nil
+}
+
+func (o *LockOptions) checkTrusted(call string) error {
+	if o.Trusted && call != CallDo && call != CallTryDo && call != CallRDo && call != CallDoAll {
+		return errs.Invalid("WithTrustedResult: only for Do and its relatives, not for %s", call)
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func TestEveryOptionDeclaresItsShortcuts(t *testing.T) {
 		}
 	})
 	t.Run("call", func(t *testing.T) {
-		permitAll := []string{"Renew", "Linger", "MaxHold", "Wait", "Yield", "ttl"}
+		permitAll := []string{"Renew", "Linger", "MaxHold", "Wait", "Yield", "Trusted", "ttl"}
 		for name, o := range withEachFieldSet[LockOptions]() {
 			l := &Lease{table: new(Table), Options: o}
 			require.Equal(t, slices.Contains(permitAll, name), l.Permits(all), name)
@@ -38,7 +38,7 @@ func TestEveryOptionDeclaresItsShortcuts(t *testing.T) {
 // refused by parseAll, passed on by forPart, or named here.
 func TestLockAllDropsNoOption(t *testing.T) {
 	handledElsewhere := []string{
-		"Renew", "MaxHold", "Wait", "Yield", // the multi-key lock applies these itself
+		"Renew", "MaxHold", "Wait", "Yield", "Trusted", // the multi-key lock applies these itself
 		"Share", "Resumes", "ttl", // no public option sets these
 	}
 	table := newFakeBackend(t).Table

@@ -122,10 +122,12 @@ func (a *actor) exclusive(key string, special func(*claim) redislock.LockOption)
 			a.hold(c)
 		}
 	case "Do":
-		_ = a.do(ctx, c, func(fn func(context.Context) error) error { return uses(m.Do)(ctx, key, c.ttl, fn, opts...) }, a.working(c))
+		_ = a.do(ctx, c, func(fn func(context.Context) error) error {
+			return uses(m.Do)(ctx, key, c.ttl, fn, a.trusting(c, opts)...)
+		}, a.working(c))
 	case "TryDo":
 		_ = a.do(ctx, c, func(fn func(context.Context) error) error {
-			ran, err := uses(m.TryDo)(ctx, key, c.ttl, fn, opts...)
+			ran, err := uses(m.TryDo)(ctx, key, c.ttl, fn, a.trusting(c, opts)...)
 			if !ran && err == nil {
 				return redislock.ErrNotAcquired
 			}
@@ -248,7 +250,9 @@ func (a *actor) read() {
 	case "RLock":
 		a.wait(ctx, c, uses(m.RLock)(ctx, mainKey, c.ttl, opts...))
 	case "RDo":
-		_ = a.do(ctx, c, func(fn func(context.Context) error) error { return uses(m.RDo)(ctx, mainKey, c.ttl, fn, opts...) }, a.working(c))
+		_ = a.do(ctx, c, func(fn func(context.Context) error) error {
+			return uses(m.RDo)(ctx, mainKey, c.ttl, fn, a.trusting(c, opts)...)
+		}, a.working(c))
 	case "TryRLock":
 		if l, err := uses(m.TryRLock)(ctx, mainKey, c.ttl, opts...); a.answered(ctx, c, l, err) {
 			a.hold(c)
@@ -320,7 +324,9 @@ func (a *actor) permits() {
 	acquire := s.Acquire
 	switch call {
 	case "Do":
-		_ = a.do(ctx, c, func(fn func(context.Context) error) error { return uses(s.Do)(ctx, c.weight, c.ttl, fn, opts...) }, a.working(c))
+		_ = a.do(ctx, c, func(fn func(context.Context) error) error {
+			return uses(s.Do)(ctx, c.weight, c.ttl, fn, a.trusting(c, opts)...)
+		}, a.working(c))
 		return
 	case "TryAcquire":
 		acquire = s.TryAcquire
@@ -381,7 +387,7 @@ func (a *actor) several() {
 		return
 	}
 	_ = a.do(ctx, c, func(fn func(context.Context) error) error {
-		return uses(a.manager.DoAll)(ctx, keys, c.ttl, fn, opts...)
+		return uses(a.manager.DoAll)(ctx, keys, c.ttl, fn, a.trusting(c, opts)...)
 	}, a.working(c))
 }
 

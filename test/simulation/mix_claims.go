@@ -59,6 +59,14 @@ func (a *actor) options(c *claim, waits bool) (opts []redislock.LockOption) {
 	return opts
 }
 
+// trusting adds WithTrustedResult to the options of every third call.
+func (a *actor) trusting(c *claim, opts []redislock.LockOption) []redislock.LockOption {
+	if c.trusted = a.claims%3 == 0; c.trusted {
+		return append(opts, uses(redislock.WithTrustedResult)())
+	}
+	return opts
+}
+
 func (a *actor) renewing(c *claim) redislock.LockOption {
 	c.renews = true
 	return uses(redislock.WithAutoRenew)(redislock.UntilUnlock)

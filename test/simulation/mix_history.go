@@ -66,6 +66,7 @@ type claim struct {
 	extends bool // its caller has called Extend
 	nested  bool // its session may hold another lock
 	chosen  bool // it has a value of the caller's choice
+	trusted bool // it has WithTrustedResult
 	aside   bool // it does not simply join the line when it is called
 	late    bool // its caller asks for the answer long after it has come
 	minHold time.Duration

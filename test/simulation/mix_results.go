@@ -107,9 +107,9 @@ func (m *mix) hadRival(c *claim, keys ...string) bool {
 func (a *actor) judgeRun(c *claim, err error) {
 	lost := errors.Is(err, redislock.ErrLost)
 	switch {
-	case err != nil && !lost, errors.Is(err, redislock.ErrUnavailable), errors.Is(err, redislock.ErrNotAcquired):
+	case err != nil && (!lost || c.trusted), errors.Is(err, redislock.ErrUnavailable), errors.Is(err, redislock.ErrNotAcquired):
 		a.mix.violation("result: the function of %s has succeeded, and it is told: %v", c, err)
-	case errors.Is(c.lock.Err(), redislock.ErrLost) && !lost:
+	case errors.Is(c.lock.Err(), redislock.ErrLost) && !lost && !c.trusted:
 		a.mix.violation("result: %s has lost its lock, and is told: %v", c, err)
 	}
 }

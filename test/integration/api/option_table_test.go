@@ -67,21 +67,25 @@ func (table optionTable) allows(t *testing.T, call tableCall, kinds, options []s
 	if len(options) == 2 && slices.Contains(strings.Split(table[options[0]][clashColumn], ", "), options[1]) {
 		return false
 	}
+	if slices.Contains(options, "WithTrustedResult") && !strings.Contains(call.name, "Do") {
+		return false
+	}
 	return !strings.Contains(call.name, "Try") || !slices.Contains(options, "WithWaitTimeout")
 }
 
 var tableOptions = map[string]redislock.LockOption{
-	"WithAutoRenew":   redislock.WithAutoRenew(time.Hour),
-	"WithLossMargin":  redislock.WithLossMargin(time.Second),
-	"WithWaitTimeout": redislock.WithWaitTimeout(time.Second),
-	"WithYield":       redislock.WithYield(),
-	"WithMinHold":     redislock.WithMinHold(time.Second),
-	"WithLinger":      redislock.WithLinger(10 * time.Millisecond),
-	"WithReentry":     redislock.WithReentry(),
-	"WithNote":        redislock.WithNote(map[string]string{"job": "42"}),
-	"WithProclaim":    redislock.WithProclaim("address"),
-	"WithSteal":       redislock.WithSteal("0123456789ab"),
-	"WithValue":       redislock.WithValue("value"),
+	"WithAutoRenew":     redislock.WithAutoRenew(time.Hour),
+	"WithLossMargin":    redislock.WithLossMargin(time.Second),
+	"WithWaitTimeout":   redislock.WithWaitTimeout(time.Second),
+	"WithTrustedResult": redislock.WithTrustedResult(),
+	"WithYield":         redislock.WithYield(),
+	"WithMinHold":       redislock.WithMinHold(time.Second),
+	"WithLinger":        redislock.WithLinger(10 * time.Millisecond),
+	"WithReentry":       redislock.WithReentry(),
+	"WithNote":          redislock.WithNote(map[string]string{"job": "42"}),
+	"WithProclaim":      redislock.WithProclaim("address"),
+	"WithSteal":         redislock.WithSteal("0123456789ab"),
+	"WithValue":         redislock.WithValue("value"),
 }
 
 // A tableCall acquires and releases a free key.
