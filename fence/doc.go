@@ -10,7 +10,7 @@
 //		return fence.Transact(ctx, db, fence.PostgreSQL, nil, func(ctx context.Context, tx *sql.Tx) error {
 //			… // read, decide, write
 //		})
-//	})
+//	}, redislock.WithTrustedResult())
 //
 // [Schema] returns the statement that creates the table of tokens. In every kind of storage, the check and the write
 // form one atomic step, because anything could happen between two steps:

@@ -71,9 +71,9 @@ func ExampleTransact() {
 	}
 	err := manager.Do(context.Background(), "order:42", 10*time.Second, func(ctx context.Context) error {
 		return fence.Transact(ctx, db, fence.PostgreSQL, nil, pay)
-	})
+	}, redislock.WithTrustedResult()) // the payment stands even if the lock is lost during the commit, or after it
 	if err != nil {
-		fmt.Println("perhaps not paid:", err) // the lock may have been lost during the commit, or after it
+		fmt.Println("not paid, unless the connection broke in the commit:", err)
 	}
 }
 

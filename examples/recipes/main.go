@@ -62,14 +62,11 @@ func newLocks(client *redis.Client) (*redislock.LockManager, error) {
 func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		tenant := r.PathValue("tenant")
-		finished := false
 		err := locks.Do(r.Context(), "tenant:"+tenant, 10*time.Second, func(ctx context.Context) error {
-			err := job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
-			finished = err == nil && ctx.Err() == nil
-			return err
-		}, redislock.WithWaitTimeout(lockWait), redislock.WithAutoRenew(5*time.Minute))
+			return job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
+		}, redislock.WithWaitTimeout(lockWait), redislock.WithAutoRenew(5*time.Minute), redislock.WithTrustedResult())
 		switch {
-		case err == nil, finished: // finished: a loss was found only after the job
+		case err == nil:
 			w.WriteHeader(http.StatusNoContent)
 		case errors.Is(err, redislock.ErrUnavailable):
 			slog.Error("no lock", "tenant", tenant, "err", err)

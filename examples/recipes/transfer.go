@@ -18,8 +18,7 @@ var errTooLittle = errors.New("insufficient funds")
 
 // transfer locks both accounts while it checks the balance and moves the money.
 func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, to string, cents int) error {
-	moved := false
-	err := locks.DoAll(ctx, []string{"account:" + from, "account:" + to}, 10*time.Second, func(ctx context.Context) error {
+	return locks.DoAll(ctx, []string{"account:" + from, "account:" + to}, 10*time.Second, func(ctx context.Context) error {
 		balance, err := b.Balance(ctx, from)
 		if err != nil {
 			return err
@@ -27,12 +26,6 @@ func transfer(ctx context.Context, locks *redislock.LockManager, b bank, from, t
 		if balance < cents {
 			return errTooLittle
 		}
-		err = b.Move(ctx, from, to, cents)
-		moved = err == nil
-		return err
-	}, redislock.WithWaitTimeout(time.Second))
-	if moved {
-		return nil // even if a lock was lost, or the caller would pay again
-	}
-	return err
+		return b.Move(ctx, from, to, cents)
+	}, redislock.WithWaitTimeout(time.Second), redislock.WithTrustedResult()) // or the caller would pay again after a late loss
 }

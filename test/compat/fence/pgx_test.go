@@ -75,8 +75,12 @@ func TestPgxSharesItsRowsWithDatabaseSQL(t *testing.T) {
 }
 
 func TestPgxReadmeProgramPaysOnce(t *testing.T) {
-	const loseAfterCommit = `; if info, _ := locks.Inspect(ctx, "wallet:ann"); paid { locks.Break(ctx, "wallet:ann", info.Holders[0].ID) }`
-	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", "paid = err == nil", "paid = err == nil"+loseAfterCommit)
+	const transact = "pgxfence.Transact(ctx, db, pgx.TxOptions{}, pay)"
+	const loseAfterCommit = `func(err error) error {
+		if info, _ := locks.Inspect(ctx, "wallet:ann"); err == nil { locks.Break(ctx, "wallet:ann", info.Holders[0].ID) }
+		return err
+	}(` + transact + ")"
+	program := redistest.BuildReadme(t, "../../../adapters/pgx/README.md", transact, loseAfterCommit)
 	log, server := newPgxLog(t), redistest.Start(t)
 	exec := func(statements string) {
 		_, err := log.pool.Exec(ctx, statements)
