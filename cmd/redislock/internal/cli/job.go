@@ -29,6 +29,7 @@ type keyedJob struct {
 const (
 	defaultTTL    = 15 * time.Second
 	defaultGrace  = 500 * time.Millisecond
+	maxTTL        = 100 * 365 * 24 * time.Hour // the library refuses more
 	defaultFinish = 10 * time.Second
 )
 
@@ -88,6 +89,8 @@ func (j *keyedJob) parse(cmd *cobra.Command, args []string) error {
 		return exit.Usagef("--ttl must be more than 0")
 	case !flags.Changed("grace"):
 		j.Grace = min(defaultGrace, longest)
+	case j.Grace > longest && j.Grace > maxTTL/3: // no TTL would be long enough
+		return exit.Usagef("--grace %v is more than a third of the TTL: use at most %v", j.Grace, longest)
 	case j.Grace > longest:
 		return exit.Usagef("--grace %v is more than a third of the TTL: use at most %v, or --ttl %v", j.Grace, longest, 3*j.Grace)
 	}

@@ -146,3 +146,11 @@ func TestCommandContinuesWhenNobodyReadsTheLog(t *testing.T) {
 	_ = cmd.Wait()
 	require.Equal(t, exit.Lost, cmd.ProcessState.ExitCode(), "%v", cmd.ProcessState)
 }
+
+func TestGraceThatNoTTLAllowsGetsNoAdviceOfOne(t *testing.T) {
+	t.Parallel()
+	p := clitest.Nowhere(t).Start(t, "run", "--ttl", "3s", "--grace", "106751d", "key", "--", "true")
+	p.Output(exit.Usage)
+	require.Contains(t, p.ErrOut.String(), "use at most 1s")
+	require.NotContains(t, p.ErrOut.String(), "--ttl")
+}

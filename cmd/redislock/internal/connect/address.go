@@ -70,7 +70,7 @@ func parseAddress(text string) (*url.URL, error) {
 	} else if err != nil {
 		return nil, errors.New("it is not of the form " + urlForm)
 	}
-	if err := checkDatabase(u); err != nil {
+	if err := cmp.Or(checkDatabase(u), checkSizes(u)); err != nil {
 		return nil, err
 	}
 	if scheme == "unix" {
@@ -128,6 +128,27 @@ func checkDatabase(u *url.URL) error {
 		}
 		if strings.TrimLeft(name, "0") != strings.TrimLeft(names[0], "0") {
 			return errors.New("it names two databases: keep either /N or ?db=N")
+		}
+	}
+	return nil
+}
+
+// sizes are the parameters by which go-redis sizes its pools and buffers. It panics, or runs out of memory, if one is huge.
+var sizes = []string{
+	"pool_size", "min_idle_conns", "max_idle_conns", "max_active_conns", "max_concurrent_dials", "read_buffer_size", "write_buffer_size",
+	"pipeline_pool_size", "pipeline_min_idle_conns", "pipeline_read_buffer_size", "pipeline_write_buffer_size",
+}
+
+const maxSize = 1 << 24
+
+// checkSizes leaves it to go-redis to refuse a size that is no number.
+func checkSizes(u *url.URL) error {
+	query := u.Query()
+	for _, name := range sizes {
+		for _, text := range query[name] {
+			if n, _ := strconv.ParseInt(text, 10, 64); n > maxSize || n < -maxSize {
+				return fmt.Errorf("the parameter %s is out of range: the limit is %d", name, maxSize)
+			}
 		}
 	}
 	return nil
