@@ -63,7 +63,8 @@ func runJobs(locks redislock.Doer, job func(ctx context.Context, tenant string) 
 	return func(w http.ResponseWriter, r *http.Request) {
 		tenant := r.PathValue("tenant")
 		err := locks.Do(r.Context(), "tenant:"+tenant, 10*time.Second, func(ctx context.Context) error {
-			return job(ctx, tenant) // ctx ends if the lock is lost, or the client hangs up
+			err := job(ctx, tenant)                // ctx ends if the lock is lost, or the client hangs up
+			return cmp.Or(err, context.Cause(ctx)) // so that nil proves a whole job under the lock
 		}, redislock.WithWaitTimeout(lockWait), redislock.WithAutoRenew(5*time.Minute), redislock.WithTrustedResult())
 		switch {
 		case err == nil:
