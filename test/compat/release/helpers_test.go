@@ -17,12 +17,12 @@ import (
 const format0 = "8fb6be4"
 
 // previous is the latest release. Only its processes share a queue with those of the checkout.
-const previous = "1930e616"
+const previous = "c00b2994"
 
 // format1 lists the releases that have today's format, the oldest first.
 var format1 = []string{
 	"8db097d", "48f6ff0", "00dfb2a", "b8fc86c", "997c68e", "88189bc", "37b0316b", "c3c465bb", "c9e1fba9", "b4a06f1a", "d84456e2", "2185a699",
-	"4a4f954f", "dd460ab4", "4050c60f", "6342281b", "a4310bf3", previous,
+	"4a4f954f", "dd460ab4", "4050c60f", "6342281b", "a4310bf3", "1930e616", previous,
 }
 
 // releases lists all of them.

@@ -11,7 +11,7 @@ import (
 )
 
 // retired has the texts of the last release that would be false today.
-var retired = []string{`"the function succeeded, but the release is not confirmed"`}
+var retired []string
 
 // Alerts and programs match the documented log records and the texts of the exported errors.
 func TestWordingOfTheLastReleaseIsKept(t *testing.T) {
