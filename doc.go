@@ -13,11 +13,12 @@
 //	case err == nil: // done
 //	case errors.Is(err, redislock.ErrUnavailable): // Redis is the trouble, and the function has not begun: 503
 //	case errors.Is(err, redislock.ErrNotAcquired): // others have the key: 409
-//	default: // the function has failed, the lock was lost, or the call is wrong: 500
+//	default: // the function has failed, the lock was lost, the manager is closed, or the call is wrong: 500
 //	}
 //
-// The switch reads the error of every call that acquires. Keep its order, as an error can match both [ErrUnavailable] and
-// [ErrNotAcquired]. After [ErrLost], check whether the work was done before you repeat it.
+// The switch reads the error of every call that acquires, but [LockManager.TryDo] reports a taken key by false and a nil
+// error. Keep the order of the cases, as an error can match both [ErrUnavailable] and [ErrNotAcquired]. After [ErrLost],
+// check whether the work was done before you repeat it.
 //
 // The [worker] example is a whole program. If requests for a key can arrive faster than they finish, see [crowded keys].
 // If you take one lock inside another, see [WithDeadlockTimeout].
@@ -45,9 +46,8 @@
 // # Stopping
 //
 // Call [LockManager.Shutdown] or [LockManager.Close] [before the process exits], or a key can stay taken for its TTL.
-// Shutdown waits until all locks are released, and turns away waiters and new calls. For half of the time to its deadline,
-// Shutdown still serves the calls that holders make. Close stops the manager at once, including the renewal of locks that
-// are in use.
+// Shutdown waits until all locks are released. It turns away waiters and new calls, but for a while it serves those that
+// are made with the context of a held lock. Close stops the manager at once, including the renewal of locks that are in use.
 //
 // # Guarantees
 //
