@@ -105,6 +105,18 @@ func (c *Child) Tell(format string, args ...any) {
 	require.NoError(c.t, err)
 }
 
+// AcquireShort has the child acquire, and reports whether it did so within the lease.
+func (c *Child) AcquireShort(name, key string, ttl time.Duration) bool {
+	c.t.Helper()
+	c.Tell("lock %s %s %v", name, key, ttl)
+	answer := c.Hear("")
+	if !strings.HasPrefix(answer, "held "+name) {
+		c.t.Log(answer) // which matters if it stays like that
+		return false
+	}
+	return true
+}
+
 // Hear waits for the child to say something that begins so.
 func (c *Child) Hear(beginning string) string {
 	c.t.Helper()

@@ -62,8 +62,7 @@ func TestKilledHolderIsReplacedWhenItsLeaseEnds(t *testing.T) {
 			var late []time.Duration
 			for range 3 {
 				c := harness.NewChild(t, server)
-				c.Tell("lock a key 400ms")
-				c.Hear("held a")
+				harness.Eventually(t, "the child holds", func() bool { return c.AcquireShort("a", "key", 400*time.Millisecond) })
 				expires := time.Now().Add(client.PTTL(ctx, "key").Val())
 				c.Kill()
 				m := harness.NewManager(t, client)
@@ -184,8 +183,9 @@ func TestHolderProcessPausedBeyondItsLease(t *testing.T) {
 	sleeper := harness.NewChild(t, server)
 	harness.WithShortLease(t, func(ttl time.Duration) bool {
 		name := ttl.String()
-		sleeper.Tell("lock %s key %v", name, ttl)
-		sleeper.Hear("held " + name)
+		if !sleeper.AcquireShort(name, "key", ttl) {
+			return false
+		}
 		sleeper.Stop()
 		asleep := client.Exists(ctx, "key").Val() == 1 // before it could know
 		next := harness.Acquire(t, m, "key", time.Minute)

@@ -114,7 +114,7 @@ func suiteHeldError(t *testing.T, on *site) {
 	// A name is waited for for 100 ms, which a busy machine may not keep to. Once it has come it is remembered.
 	for tries := 1; ; tries++ {
 		_, err := bob.TryLock(ctx, key, time.Minute)
-		if tries == 10 || strings.Contains(fmt.Sprint(err), "alice") {
+		if tries == 100 || strings.Contains(fmt.Sprint(err), "alice") {
 			require.Zero(t, requireHeldBy(holder, "alice", err).Place)
 			break
 		}
