@@ -38,11 +38,7 @@ var wantedBreaks = map[string][]string{
 // A program that compiles with a released commit compiles with the checkout, but for wantedBreaks. The previous release
 // can stand for the earlier ones, as it has passed this test itself.
 func TestAPIIsCompatible(t *testing.T) {
-	commits := []string{previous}
-	if *everyRelease {
-		commits = format1
-	}
-	for _, commit := range commits {
+	for _, commit := range tested(format1) {
 		t.Run(commit, func(t *testing.T) { compareAPI(t, commit) })
 	}
 }

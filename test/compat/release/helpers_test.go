@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -28,14 +27,22 @@ var format1 = []string{
 // releases lists all of them.
 var releases = append([]string{format0}, format1...)
 
-var everyRelease = flag.Bool("every-release", false, "test against every release, which takes half an hour to compile")
+var long = flag.Bool("long", false, "also test the older releases, which take half an hour to compile, all installations, and this tool")
 
-// tested returns those of the commits that this run tests against: the first release of each format and the previous
-// release, or all with -every-release.
+// onlyIfLong leaves a test to make every-release.
+func onlyIfLong(t *testing.T) {
+	t.Helper()
+	if !*long {
+		t.Skip("needs -long")
+	}
+}
+
+// tested returns those of the commits that this run tests against: the previous release, or all with -long.
 func tested(commits []string) []string {
-	return slices.DeleteFunc(slices.Clone(commits), func(commit string) bool {
-		return !*everyRelease && commit != format0 && commit != format1[0] && commit != previous
-	})
+	if *long {
+		return commits
+	}
+	return []string{previous}
 }
 
 // patience is a time that only a hang reaches.
@@ -73,7 +80,7 @@ func read(t *testing.T, name string) string {
 	return string(text)
 }
 
-// released returns a directory with the files of a released commit. It is in the user's cache, because Go's build cache
+// released returns a directory with the files of a release or a pin. It is in the user's cache, because Go's build cache
 // knows a package by its directory.
 func released(t *testing.T, commit string) string {
 	t.Helper()

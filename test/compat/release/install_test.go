@@ -25,6 +25,7 @@ var onlyForTests = []string{"github.com/chromedp/", "github.com/gin-gonic/", "gi
 func TestInstall(t *testing.T) {
 	r := checkout(t)
 	t.Run("git", func(t *testing.T) {
+		onlyIfLong(t)
 		query := "latest"
 		if must(t, r.dir, nil, "git", "tag", "--list", "v*") != "" {
 			query = "main" // the latest is a release
@@ -90,6 +91,7 @@ func testInstall(t *testing.T, r *repository, env []string, query string) {
 	for _, f := range r.public() {
 		if f != library && f != command {
 			t.Run(string(f), func(t *testing.T) {
+				onlyIfLong(t) // unpacks the whole framework
 				project(t, f, fmt.Sprintf("package main\n\nimport _ %q\n\nfunc main() {}\n", f.path()))
 			})
 		}

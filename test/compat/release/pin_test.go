@@ -13,18 +13,17 @@ import (
 // The checkout's replace directives would hide that a module needs more of the library than its pin has.
 func TestModulesBuildAgainstTheirPins(t *testing.T) {
 	r := checkout(t)
-	trees, temp := make(map[string]string), t.TempDir()
+	temp := t.TempDir()
 	for _, f := range r.public() {
 		if f == library {
 			continue
 		}
 		pins, err := r.writeReplaced(f, temp, func(pinned folder, version string) (string, error) {
 			commit, err := r.commitOf(pinned, version)
-			if err == nil && trees[commit] == "" {
-				trees[commit] = t.TempDir()
-				err = r.extract(commit, trees[commit])
+			if err != nil {
+				return "", err
 			}
-			return filepath.Join(trees[commit], string(pinned)), err
+			return filepath.Join(released(t, commit), string(pinned)), nil
 		})
 		require.NoError(t, err, f)
 		require.Contains(t, pins, library, f)
@@ -53,6 +52,7 @@ func TestModulesUseOnlyThePublicAPIOfTheLibrary(t *testing.T) {
 
 // miniature returns a repository with the project's layout, and next to no code.
 func miniature(t *testing.T) *repository {
+	onlyIfLong(t)
 	dir := t.TempDir()
 	t.Setenv("GIT_CONFIG_GLOBAL", filepath.Join(dir, "none"))
 	files := map[string]string{
