@@ -19,7 +19,7 @@ jobs:
       fail-fast: false
       matrix:
         targets:
-          - heavy latest
+          - heavy troubles latest
           - cross-vet
           - every-release
           - clients
@@ -30,7 +30,7 @@ jobs:
           - remedies
           - chaos chaos-guard
           - model
-          - bench-test bench-quick
+          - tools-test bench-test bench-quick
         include:
           - targets: partitions
             options: --cap-add=SYS_ADMIN --cap-add=NET_ADMIN # for unshare and nft, without which it fails

@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [test, library, troubles, plain, modules, lint]
+        step: [test, real-time, plain, modules, fake-time, lint]
     runs-on: ubuntu-latest
     timeout-minutes: 60 # with an empty build cache
     container: golang:1.27-bookworm # Debian 12, with Redis 7.0
@@ -56,7 +56,7 @@ jobs:
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
-      - run: make --keep-going test library
+      - run: make --keep-going test real-time fake-time
 
   macos:
     runs-on: macos-latest
@@ -67,7 +67,7 @@ jobs:
         with:
           go-version: "1.27"
       - run: brew install redis
-      - run: make --keep-going help test library
+      - run: make --keep-going help test real-time fake-time
 
   windows:
     runs-on: windows-latest
