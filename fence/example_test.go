@@ -43,7 +43,7 @@ func Example() {
 	state := ""
 
 	ctx := context.Background()
-	paused, _ := manager.Acquire(ctx, "order:42", 200*time.Millisecond)
+	paused, _ := manager.Acquire(ctx, "order:42", time.Second)
 	<-paused.Done() // the lease has run out, and the holder does not notice
 
 	successor, _ := manager.Acquire(ctx, "order:42", 30*time.Second)

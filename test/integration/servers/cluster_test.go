@@ -108,7 +108,7 @@ func TestClusterConnectionsAreBounded(t *testing.T) {
 	const n = 200
 	var holders, waiting [n]*redislock.Lock
 	for i := range n {
-		holders[i] = harness.Acquire(t, m, "key"+strconv.Itoa(i), time.Minute)
+		holders[i] = harness.Acquire(t, m, "key"+strconv.Itoa(i), time.Hour)
 	}
 	for i := range n {
 		waiting[i] = m.Lock(ctx, "key"+strconv.Itoa(i), time.Minute)

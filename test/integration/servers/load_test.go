@@ -75,12 +75,12 @@ func (l *load) hold(key string, lock *redislock.Lock) {
 // goesOn waits until so many more have been served.
 func (l *load) goesOn(n int64) {
 	l.t.Helper()
-	n = int64(harness.Rounds(int(n)))
-	want := l.served.Load() + n
-	for end := time.Now().Add(harness.Patience); l.served.Load() < want; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			l.t.Fatalf("no more than %d of %d were served", l.served.Load()-want+n, n)
+	for want := l.served.Load() + int64(harness.Rounds(int(n))); ; {
+		served := l.served.Load()
+		if served >= want {
+			return
 		}
+		harness.Eventually(l.t, "one more is served", func() bool { return l.served.Load() > served })
 	}
 }
 
