@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # plain.sh COMMAND...: runs a command as on a machine that has only Go, without redis-server or a C compiler. It runs in
-# a copy of the files of the library's zip, which lacks the history and the nested modules.
+# a copy of the files of the library's zip, which lacks the history and the nested modules. With -trimpath, the build
+# cache serves whatever folder that copy is in.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 copy=$(mktemp -d)
@@ -13,4 +14,5 @@ for file in $nested; do
 done
 program=$(command -v "$1")
 shift
-env -u REDISLOCK_TEST_REQUIRE_REDIS PATH="$("${GO:-go}" env GOROOT)/bin" CGO_ENABLED=0 "$program" "$@"
+env -u REDISLOCK_TEST_REQUIRE_REDIS PATH="$("${GO:-go}" env GOROOT)/bin" CGO_ENABLED=0 GOFLAGS="${GOFLAGS-} -trimpath" \
+	"$program" "$@"
