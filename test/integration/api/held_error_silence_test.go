@@ -62,6 +62,7 @@ func requireOutage(t *testing.T, err error) {
 }
 
 func TestSilentRedisIsNotCalledABusyKey(t *testing.T) {
+	harness.SkipIfShort(t)
 	for kind, call := range waitsForKey {
 		// A call for several keys is still trying them when the first wait ends, and is in line when the second does.
 		for _, wait := range []time.Duration{500 * time.Millisecond, 4 * time.Second} {

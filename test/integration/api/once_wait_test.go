@@ -194,6 +194,7 @@ func TestOnceRefusesOtherOptions(t *testing.T) {
 }
 
 func TestOnceCallsGetAFewTimes(t *testing.T) {
+	harness.SkipIfShort(t)
 	const callers = 40
 	for name, c := range map[string]struct {
 		storedBy, loads int64 // which load stores the value, if any; how many there are

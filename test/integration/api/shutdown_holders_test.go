@@ -88,6 +88,7 @@ func TestShutdownServesHoldersForHalfItsTime(t *testing.T) {
 }
 
 func TestShutdownKeepsOnlyHoldersWaiting(t *testing.T) {
+	harness.SkipIfShort(t)
 	onEachWaitingCall(t, func(t *testing.T, p pair, call func(context.Context) error) {
 		job, inJob := p.job(t)
 		blocker := harness.Acquire(t, p.other, "entry", time.Hour)
@@ -138,6 +139,7 @@ func TestShutdownSplitsAGroupOfReaders(t *testing.T) {
 }
 
 func TestShutdownEndsAHoldersWaitAtHalfItsTime(t *testing.T) {
+	harness.SkipIfShort(t)
 	onEachWaitingCall(t, func(t *testing.T, p pair, call func(context.Context) error) {
 		job, inJob := p.job(t)
 		defer harness.Acquire(t, p.other, "entry", time.Hour).Unlock()

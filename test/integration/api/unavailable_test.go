@@ -26,6 +26,7 @@ func takeDown(b *harness.Bubble) {
 }
 
 func TestErrUnavailableTellsAnOutageFromAMistake(t *testing.T) {
+	harness.SkipIfShort(t)
 	says := func(reply string) func(*harness.Bubble) {
 		return func(b *harness.Bubble) { b.Server.SetError(reply) }
 	}

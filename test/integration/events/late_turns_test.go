@@ -177,6 +177,7 @@ func TestPassedTurnKeepsNoMinHold(t *testing.T) {
 }
 
 func TestOtherTurnsBegin(t *testing.T) {
+	harness.SkipIfShort(t)
 	const ms = time.Millisecond
 	finish := func(s stage, waits, left, work time.Duration) {
 		_, err := s.turn(waits, left, work)

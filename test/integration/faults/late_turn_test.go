@@ -174,6 +174,7 @@ func TestLateTurnOfAReaderGroupCostsOneRequest(t *testing.T) {
 }
 
 func TestLateTurnLastsOneTTLWhateverTheHolderDoes(t *testing.T) {
+	harness.SkipIfShort(t)
 	reenter := func(t *testing.T, p *lateTurn, l *redislock.Lock) *redislock.Lock {
 		inner, err := p.Manager.Acquire(harness.InsideOf(t, l), "key", time.Second, redislock.WithReentry(), redislock.WithAutoRenew(time.Second))
 		require.NoError(t, err)

@@ -19,6 +19,7 @@ import (
 
 // G22: the new master has never heard of the holder.
 func TestGuardPreventsOverlapWhenFailoverLosesAnAcquisition(t *testing.T) {
+	harness.SkipIfShort(t)
 	inBothModes(t, func(t *testing.T, s *site) {
 		first := harness.Acquire(t, s.Another(t).Manager, "key", maxTTL, redislock.WithAutoRenew(time.Hour))
 		lost := s.failOver("key")

@@ -21,6 +21,7 @@ import (
 // One of several simultaneous tries for a free key wins, even if only two nodes answer in time and each is nearer to
 // some callers.
 func TestQuorumOneOfSimultaneousTriesWins(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, fault := range map[string]func(*harness.Way){
 		"a node is down": (*harness.Way).GoAway,
 		"a node hangs":   func(w *harness.Way) { w.Frozen.Store(true) },
@@ -216,6 +217,7 @@ func TestQuorumExtensionWaitsForADecidingNodeWithAStalledConnection(t *testing.T
 
 // Held locks return to each node before the next one restarts, long before any renewal.
 func TestQuorumLocksSurviveARollingRestart(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, opts := range map[string][]redislock.Option{
 		"default":         nil,
 		"no subscription": {redislock.WithPolling(time.Second), redislock.WithKeyspaceEvents(redislock.KeyspaceOff)},
@@ -274,6 +276,7 @@ func TestQuorumReportsANodeThatRefusesVotes(t *testing.T) {
 }
 
 func TestQuorumReportsTwoAddressesOfOneServer(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		const alert = "two nodes of the quorum are the same server"
 		log := new(harness.LogBuffer)

@@ -137,6 +137,7 @@ func TestQuorumConfirmsTokensOnASlowNetwork(t *testing.T) {
 
 // A renewal counts although the majority takes longer than a caller would wait for it.
 func TestQuorumRenewsThroughASlowMajority(t *testing.T) {
+	harness.SkipIfShort(t)
 	const slow = 2 * time.Second
 	for name, degrade := range map[string]func(ways []*harness.Way){
 		"all nodes are slow": func(ways []*harness.Way) {

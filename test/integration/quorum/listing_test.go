@@ -13,6 +13,7 @@ import (
 )
 
 func TestLocksWaitsLongForAHangingNodeOnlyOnce(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		require.False(t, p.SeesWaiters())

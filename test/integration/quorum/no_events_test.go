@@ -19,6 +19,7 @@ import (
 // The nodes of a bubble send no keyspace events.
 
 func TestReleaseAnnouncesItself(t *testing.T) {
+	harness.SkipIfShort(t)
 	for name, test := range map[string]struct {
 		opts []redislock.LockOption
 		free func(*redislock.LockManager, *redislock.Lock) error
@@ -109,6 +110,7 @@ func TestWaiterPollsAfterAReleaseWithoutAnnouncement(t *testing.T) {
 
 // A crashed holder announces nothing either, but its successor will. Only another program's hold is polled to its end.
 func TestWaiterCalmsDownBehindTheSuccessorOfACrashedHolder(t *testing.T) {
+	harness.SkipIfShort(t)
 	for successor, calm := range map[string]bool{"this library": true, "another program": false} {
 		t.Run(successor, func(t *testing.T) {
 			harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {

@@ -76,6 +76,7 @@ func TestQuorumUnlockWorksAfterCloseDuringAnOutage(t *testing.T) {
 // The nodes go down in turn, each for longer than the TTL. A renewed lock is restored on each node before the next goes
 // down.
 func TestQuorumRenewedLockSurvivesSuccessiveNodeOutages(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := q.Process()
 		held := harness.Acquire(t, p.LockManager, "key", 10*time.Second, redislock.WithAutoRenew(redislock.UntilUnlock))

@@ -74,6 +74,7 @@ func TestQuorumDoesNotRestoreABrokenLock(t *testing.T) {
 
 // A node that has failed a vote is asked about one lock at a time, but only until it answers.
 func TestQuorumRestoresManyLocksAfterAFailedVote(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p := quietProcess(t, q)
 		const locks = 40
@@ -137,6 +138,7 @@ func TestQuorumRestoresALockBetweenTheVotesOfAPoller(t *testing.T) {
 
 // One key that is taken again and again does not have the node asked more often about many that stay.
 func TestQuorumHurriesNoLargeRoundOfRestores(t *testing.T) {
+	harness.SkipIfShort(t)
 	harness.InQuorumBubble(t, 3, func(t *testing.T, q *harness.QuorumBubble) {
 		p, node := quietProcess(t, q), q.Servers[2]
 		const locks = 30
