@@ -22,7 +22,8 @@ const (
 	Neither
 )
 
-// Of returns the verdict on a call that has failed for the given reason. held says that the reason has a HeldError.
+// Of returns the verdict on a call that has failed for the given reason. held says that the reason has a HeldError, which it
+// gets if the latest that Redis has told the call is that the key is taken.
 func Of(reason error, held bool) Verdict {
 	switch {
 	// A call that names a holder was served, whatever has failed before. And the holder of a lost lock must not try again
@@ -38,13 +39,13 @@ func Of(reason error, held bool) Verdict {
 }
 
 // BlamesRedis reports whether err says that Redis could not be reached or cannot serve now. Of several causes, such as the
-// failures of a quorum's nodes, one is enough.
+// failures of a quorum's nodes, one is enough. A Redis that refuses the client, as for a wrong password, is not blamed.
 func BlamesRedis(err error) bool {
 	for e := err; e != nil; e = errors.Unwrap(e) {
 		switch e := e.(type) { //nolint:errorlint // the loop unwraps
-		case *errs.GaveUp: // a context may end for any reason, even for the outage of another server
+		case *errs.GaveUp: // the context has ended, for whatever reason: only the failure of the latest request counts
 			return BlamesRedis(e.Last())
-		case *errs.FunctionError: // the function has begun
+		case *errs.FunctionError: // Do wraps an outage that its function has returned: the function has begun
 			return false
 		case *errs.Pause, *errs.Replication: // the restart guard holds locks back, or too few replicas have confirmed one
 			return true

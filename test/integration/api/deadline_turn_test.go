@@ -2,12 +2,16 @@ package api
 
 import (
 	"context"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/redislock/redislock"
+	"github.com/redislock/redislock/internal/ownvalue"
+	"github.com/redislock/redislock/internal/protocol"
 	"github.com/redislock/redislock/internal/testsupport/inside"
 	"github.com/redislock/redislock/test/integration/harness"
 )
@@ -63,4 +67,51 @@ func TestDeadlineJustAfterTheTurnForOneOfSeveralKeysIsNotAcquired(t *testing.T) 
 			require.Empty(t, b.Taken("a", "b"))
 		})
 	}
+}
+
+// After its turn, the call has got a first chunk of free keys. The process then sleeps, while it draws the owner values for the
+// next chunk. A context's bare error would pass for a timeout of the network.
+func TestDeadlineBetweenTwoRequestsIsNoOutage(t *testing.T) {
+	const firstChunk = 64
+	keys := []string{"a"}
+	for i := range firstChunk + 1 {
+		keys = append(keys, fmt.Sprint("b", i))
+	}
+	draw := ownvalue.Draw
+	defer func() { ownvalue.Draw = draw }()
+	var drawsLeft atomic.Int64
+	ownvalue.Draw = func(ctx context.Context) (ownvalue.Secret, error) {
+		if drawsLeft.Add(-1) == 0 {
+			<-ctx.Done()
+		}
+		return draw(ctx)
+	}
+	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
+		holder := harness.Acquire(t, b.Another(t).Manager, "a", time.Hour)
+		soon, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		all := b.Manager.LockAll(soon, keys, time.Hour)
+		time.Sleep(500 * time.Millisecond)
+		drawsLeft.Store(firstChunk + 1)
+		require.NoError(t, holder.Unlock())
+		requireDeadlineBehindAHolder(t, all.Wait().Err)
+	})
+}
+
+// The turn for the last key has come, and Redis goes silent while the call confirms its keys.
+func TestOutageAfterTheTurnForTheLastKeyIsAnOutage(t *testing.T) {
+	harness.InBubbleWithDelays(t, new(harness.Bubble), func(t *testing.T, b *harness.Bubble, network *harness.Delayer) {
+		holder := harness.Acquire(t, b.Another(t).Manager, "b", time.Hour)
+		soon, cancel := context.WithTimeout(ctx, 3*time.Second)
+		defer cancel()
+		all := b.Manager.LockAll(soon, []string{"a", "b"}, time.Hour)
+		time.Sleep(500 * time.Millisecond)
+		deliver := network.HoldIncoming(protocol.GrantChannel)
+		require.NoError(t, holder.Unlock())
+		b.Delay.Store(int64(4 * time.Second))
+		deliver()
+		require.ErrorIs(t, all.Wait().Err, redislock.ErrUnavailable)
+		b.Delay.Store(0)
+		time.Sleep(time.Minute)
+	})
 }
