@@ -22,7 +22,8 @@ type shop struct {
 
 var errSold = errors.New("an item is sold")
 
-// ServeHTTP serves POST /orders/{order}?item=a&item=b.
+// ServeHTTP serves POST /orders/{order}?item=a&item=b. A real shop reads the items from its own record of the order:
+// a customer who could change them would get the new ones without a second charge.
 func (s shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A customer who hangs up must not stop the checkout between the payment and the booking.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), 10*time.Second)
@@ -32,6 +33,8 @@ func (s shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNoContent)
 	case errors.Is(err, errSold):
 		http.Error(w, "an item is sold", http.StatusGone)
+	case errors.Is(err, redislock.ErrInvalidArgument):
+		http.Error(w, "the cart is empty, or a name is too long", http.StatusBadRequest)
 	case errors.Is(err, redislock.ErrUnavailable):
 		http.Error(w, "the checkout has not begun", http.StatusServiceUnavailable)
 	case errors.Is(err, redislock.ErrNotAcquired):
@@ -43,7 +46,7 @@ func (s shop) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s shop) checkout(ctx context.Context, order string, items []string) error {
-	const ttl = 15 * time.Second // outlasts the deadline, so an outage of Redis cannot end a lock
+	const ttl = 15 * time.Second // outlasts the deadline, so no lock expires while Redis is unreachable
 	var keys []string
 	for _, item := range items {
 		keys = append(keys, "item:"+item)

@@ -209,6 +209,7 @@ func TestCheckoutSellsAnItemOnce(t *testing.T) {
 		require.Equal(t, "1", info.Holders[0].Note["order"])
 		require.Equal(t, http.StatusConflict, order(t.Context(), s.healthyShop(), "2?item=c&item=b"))
 		require.Equal(t, http.StatusGone, order(t.Context(), s.healthyShop(), "2?item=c&item=b"), "it has waited for the first")
+		require.Equal(t, http.StatusBadRequest, order(t.Context(), s.healthyShop(), "3"))
 		wg.Wait()
 		require.Equal(t, []string{"1"}, s.charged)
 		require.Equal(t, "a:1 b:1", s.sales())
