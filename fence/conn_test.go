@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"database/sql/driver"
 	"errors"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +19,6 @@ import (
 type scriptedDriver struct {
 	driver.Conn
 	onRollback func()
-	closed     bool
 }
 
 // highestToken is the result of a check.
@@ -29,7 +29,7 @@ func (highestToken) RowsAffected() (int64, error)   { return 1, nil }
 
 func (d *scriptedDriver) Connect(context.Context) (driver.Conn, error) { return d, nil }
 func (*scriptedDriver) Driver() driver.Driver                          { return nil }
-func (d *scriptedDriver) Close() error                                 { d.closed = true; return nil }
+func (*scriptedDriver) Close() error                                   { return nil }
 func (*scriptedDriver) ResetSession(context.Context) error             { return nil }
 func (*scriptedDriver) IsValid() bool                                  { return true }
 func (d *scriptedDriver) Begin() (driver.Tx, error)                    { return d, nil }
@@ -49,11 +49,16 @@ func (d *scriptedDriver) conn(t *testing.T) *sql.Conn {
 	return conn
 }
 
-func TestTransactDiscardsASingleConnectionThatIsRolledBackInTheBackground(t *testing.T) {
+func TestTransactWaitsForTheRollbackOfASingleConnection(t *testing.T) {
 	withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
-		rollingBack := make(chan struct{})
-		d := &scriptedDriver{onRollback: func() { close(rollingBack) }}
-		conn := d.conn(t)
+		rollingBack, rolledBack := make(chan struct{}), false
+		conn := (&scriptedDriver{onRollback: func() {
+			close(rollingBack)
+			for range 100 { // the driver has a mutex, so fake time would stand still
+				runtime.Gosched()
+			}
+			rolledBack = true
+		}}).conn(t)
 		ctx, _ := under(t, ctx, locks, "a")
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -63,8 +68,33 @@ func TestTransactDiscardsASingleConnectionThatIsRolledBackInTheBackground(t *tes
 			return nil
 		})
 		require.ErrorIs(t, err, context.Canceled)
+		require.True(t, rolledBack)
+		require.NoError(t, conn.PingContext(t.Context()))
+	})
+}
+
+// A lateBeginner returns its transaction only when database/sql has begun to roll that back.
+type lateBeginner struct {
+	*sql.Conn
+	meanwhile func()
+}
+
+func (b lateBeginner) BeginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx, error) {
+	defer b.meanwhile()
+	return b.Conn.BeginTx(ctx, opts)
+}
+
+func TestTransactClosesASingleConnectionIfItsContextEndsAtTheBegin(t *testing.T) {
+	withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
+		rollingBack := make(chan struct{})
+		conn := (&scriptedDriver{onRollback: func() { close(rollingBack) }}).conn(t)
+		ctx, _ := under(t, ctx, locks, "a")
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		db := lateBeginner{conn, func() { cancel(); <-rollingBack }}
+		err := fence.Transact(ctx, db, fence.MySQL, nil, func(context.Context, *sql.Tx) error { return nil })
+		require.ErrorIs(t, err, context.Canceled)
 		require.ErrorIs(t, conn.PingContext(t.Context()), sql.ErrConnDone)
-		require.True(t, d.closed, "the pool has got the session")
 	})
 }
 

@@ -243,7 +243,7 @@ func TestTransactDoesNotWaitForItsCallersRows(t *testing.T) {
 		defer cancel()
 		return fence.Transact(held, conn, d.dialect, nil, func(_ context.Context, tx *sql.Tx) error {
 			for cancel(); ; {
-				if _, err := tx.Exec("SELECT 1"); err != nil { // database/sql is rolling back
+				if _, err := tx.Exec("SELECT 1"); err != nil { // the rollback has begun
 					return err
 				}
 			}
@@ -251,5 +251,5 @@ func TestTransactDoesNotWaitForItsCallersRows(t *testing.T) {
 	})
 	require.ErrorIs(t, err, context.Canceled)
 	require.NoError(t, reading.Err())
-	require.ErrorIs(t, conn.PingContext(ctx), sql.ErrConnDone)
+	require.NoError(t, conn.PingContext(ctx))
 }
