@@ -75,12 +75,9 @@ func (c *caller[T]) awaitOrLoad(ctx context.Context) (none T, _ error) {
 		if err := c.sharedError(ctx, n); err != nil {
 			return none, err
 		}
-		if forAll := c.hasTurn && c.lookedAfterLoad; c.looksAfter(n) {
+		if c.looksAfter(n) {
 			if value, found, err := c.look(ctx); found || err != nil {
-				switch c.hasOwnResult = true; {
-				case forAll && err != nil: // or else the waiters would wait for a failing get one after another
-					c.failTurn(err, !errs.HasEnded(ctx))
-				case c.hasTurn && err == nil:
+				if c.hasOwnResult = true; c.hasTurn && err == nil {
 					c.lines.announceValue(c.line, true)
 				}
 				return value, err

@@ -23,7 +23,7 @@ type waiter struct {
 
 	looked          uint64        // the clock when it last began to call get
 	heard           uint64        // the clock up to which failures do not concern it
-	lookedAfterLoad bool          // it has called get after another caller's load
+	lookedAfterLoad bool          // it has called get in vain after another's load, so load does not store every result
 	nextLook        time.Duration // how long it must have waited to call get after a caller has given up
 }
 
@@ -79,7 +79,7 @@ func (w *waiter) sharedError(ctx context.Context, n news) error {
 // grow with the square of the callers.
 func (w *waiter) looksAfter(n news) bool {
 	switch waited := time.Since(w.began); {
-	case n.loaded.at > w.looked && w.watchesLoads():
+	case n.loaded.at > w.looked && !w.lookedAfterLoad:
 		w.lookedAfterLoad = true
 	case n.found.at > w.looked:
 	case n.gaveUp.at > w.looked && waited >= w.nextLook: // another process may have stored the value
@@ -89,10 +89,6 @@ func (w *waiter) looksAfter(n news) bool {
 	}
 	return true
 }
-
-// watchesLoads reports whether the caller looks after a load. If it has once done so in vain, load does not store every result.
-// The caller with the turn then looks for all, and needs no lock for that.
-func (w *waiter) watchesLoads() bool { return !w.lookedAfterLoad || w.hasTurn }
 
 // await waits until something has happened since n that concerns the caller. It returns true if the caller is to request the key.
 func (w *waiter) await(ctx context.Context, n news) (requests bool, err error) {
@@ -112,7 +108,7 @@ func (w *waiter) await(ctx context.Context, n news) (requests bool, err error) {
 	if !w.hasTurn {
 		turn = w.line.turn
 	}
-	if w.watchesLoads() {
+	if !w.lookedAfterLoad {
 		loaded = n.loaded.next
 	}
 	if n.gaveUp.at > w.looked {

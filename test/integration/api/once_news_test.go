@@ -58,13 +58,16 @@ func TestOnceTellsWaitersWithoutRedis(t *testing.T) {
 				var all sync.WaitGroup
 				for range callers {
 					all.Go(func() {
-						_, err := redislock.Once(ctx, p.own, "entry", time.Minute, get, load)
+						_, err := redislock.Once(ctx, p.own, "entry", time.Minute, get, load, redislock.WithWaitTimeout(5*time.Second))
 						assert.Equal(t, c.err, err)
 						returned.Add(1)
 					})
 				}
 				<-ended
 				synctest.Wait()
+				if c.lastLoad > 1 { // the waiters have looked in vain before, so they look again only when Redis has failed them
+					time.Sleep(6 * time.Second)
+				}
 				assert.EqualValues(t, callers-1, returned.Load(), "only the caller that has loaded waits for the release")
 				p.thaw()
 				all.Wait()

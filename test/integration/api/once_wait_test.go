@@ -201,8 +201,8 @@ func TestOnceCallsGetAFewTimes(t *testing.T) {
 		blocked         bool  // the callers time out one after another
 		gets            int
 	}{
-		"nothing is stored":  {loads: callers, gets: 4}, // at first, after the first load, at its turn, and under the lock
-		"a late load stores": {storedBy: 5, loads: 5, gets: 4},
+		"nothing is stored":  {loads: callers, gets: 3},
+		"a late load stores": {storedBy: 5, loads: 5, gets: 3},
 		"loaders give up":    {blocked: true, gets: 10}, // whenever the wait has grown by a quarter
 	} {
 		t.Run(name, func(t *testing.T) {
