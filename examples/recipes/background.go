@@ -28,13 +28,19 @@ func (b *background) Later(ctx context.Context, order string, job func(context.C
 }
 
 // Shutdown takes the place of the manager's Shutdown in main, which would turn away the jobs that still wait for their turn.
+// They get half of the time to begin, so that the last one has the other half to finish.
 func (b *background) Shutdown(ctx context.Context) error {
+	var halfTime <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok {
+		halfTime = time.After(time.Until(deadline) / 2)
+	}
 	done := make(chan struct{})
 	go func() { b.jobs.Wait(); close(done) }()
 	select {
 	case <-done:
 		return b.locks.Shutdown(ctx)
+	case <-halfTime:
 	case <-ctx.Done():
-		return errors.Join(errors.New("some jobs have not finished"), b.locks.Shutdown(ctx))
 	}
+	return errors.Join(errors.New("some jobs may not have begun"), b.locks.Shutdown(ctx))
 }

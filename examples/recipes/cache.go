@@ -28,7 +28,10 @@ func prices(ctx context.Context, locks *redislock.LockManager, cache *redis.Clie
 			if _, replied := errors.AsType[redis.Error](err); err != nil && !replied {
 				return "", false, fmt.Errorf("%w: %w", errNoAnswer, err)
 			}
-			return value, err == nil, nil // a refusal counts as a miss, and the lock's request tells why
+			if err != nil && !errors.Is(err, redis.Nil) { // counts as a miss: the lock's request may still tell of an outage
+				slog.Warn("the cache refuses a read", "err", err)
+			}
+			return value, err == nil, nil
 		},
 		func(ctx context.Context) (string, error) {
 			// The load gets a time of its own, as a request's deadline may be too short.

@@ -432,15 +432,21 @@ func TestStopFinishesTheJobsInTheBackgroundOrFails(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			adaptertest.DefaultTranscript(t)
 			jobs := &background{locks: redislocktest.New(t).Another()}
-			var finished atomic.Int32
+			var begun, finished atomic.Int32
 			for range count {
-				jobs.Later(t.Context(), "42", func(context.Context) error { time.Sleep(time.Second); finished.Add(1); return nil })
+				jobs.Later(t.Context(), "42", func(context.Context) error {
+					begun.Add(1)
+					time.Sleep(900 * time.Millisecond)
+					finished.Add(1)
+					return nil
+				})
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			err := jobs.Shutdown(ctx)
 			require.Equal(t, fits, err == nil, err)
 			require.Equal(t, fits, finished.Load() == count)
+			require.Equal(t, begun.Load(), finished.Load(), "the exit would cut a job off")
 			jobs.jobs.Wait()
 		})
 	}
