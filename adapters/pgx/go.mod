@@ -8,7 +8,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/redislock/redislock v0.0.0-20270109172823-b7943abfb042
+	github.com/redislock/redislock v0.0.0-20270110014940-3633900735c6
 )
 
 require (

@@ -6,7 +6,7 @@ replace github.com/redislock/redislock => ../..
 
 require (
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270109172823-b7943abfb042
+	github.com/redislock/redislock v0.0.0-20270110014940-3633900735c6
 	github.com/stretchr/testify v1.12.1
 	modernc.org/sqlite v1.64.0
 )
