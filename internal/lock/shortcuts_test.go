@@ -26,7 +26,7 @@ func TestEveryOptionDeclaresItsShortcuts(t *testing.T) {
 		}
 	})
 	t.Run("call", func(t *testing.T) {
-		permitAll := []string{"Renew", "Linger", "MaxHold", "Wait", "Yield", "Trusted", "ttl"}
+		permitAll := []string{"Renew", "Linger", "MaxHold", "Wait", "WaitInAll", "Yield", "Trusted", "ttl"}
 		for name, o := range withEachFieldSet[LockOptions]() {
 			l := &Lease{table: new(Table), Options: o}
 			require.Equal(t, slices.Contains(permitAll, name), l.Permits(all), name)
@@ -39,7 +39,7 @@ func TestEveryOptionDeclaresItsShortcuts(t *testing.T) {
 func TestLockAllDropsNoOption(t *testing.T) {
 	handledElsewhere := []string{
 		"Renew", "MaxHold", "Wait", "Yield", "Trusted", // the multi-key lock applies these itself
-		"Share", "Resumes", "ttl", // no public option sets these
+		"Share", "Resumes", "ttl", "WaitInAll", // no public option sets these
 	}
 	table := newFakeBackend(t).Table
 	for name, o := range withEachFieldSet[LockOptions]() {
