@@ -7,6 +7,7 @@ import (
 	"errors"
 	"runtime"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -73,7 +74,7 @@ func TestTransactWaitsForTheRollbackOfASingleConnection(t *testing.T) {
 	})
 }
 
-// A lateBeginner returns its transaction only when database/sql has begun to roll that back.
+// A lateBeginner calls a function before it returns its transaction.
 type lateBeginner struct {
 	*sql.Conn
 	meanwhile func()
@@ -84,7 +85,7 @@ func (b lateBeginner) BeginTx(ctx context.Context, opts *sql.TxOptions) (*sql.Tx
 	return b.Conn.BeginTx(ctx, opts)
 }
 
-func TestTransactClosesASingleConnectionIfItsContextEndsAtTheBegin(t *testing.T) {
+func TestTransactClosesASingleConnectionWhoseBeginEndsLongAfterItsContext(t *testing.T) {
 	withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
 		rollingBack := make(chan struct{})
 		conn := (&scriptedDriver{onRollback: func() { close(rollingBack) }}).conn(t)
@@ -95,6 +96,20 @@ func TestTransactClosesASingleConnectionIfItsContextEndsAtTheBegin(t *testing.T)
 		err := fence.Transact(ctx, db, fence.MySQL, nil, func(context.Context, *sql.Tx) error { return nil })
 		require.ErrorIs(t, err, context.Canceled)
 		require.ErrorIs(t, conn.PingContext(t.Context()), sql.ErrConnDone)
+	})
+}
+
+// Closing it would give its session to the pool, with settings that its owner could no longer clear.
+func TestTransactKeepsASingleConnectionIfItsContextEndsAtTheBegin(t *testing.T) {
+	withLocks(t, func(t *testing.T, locks *redislocktest.Manager) {
+		conn := (&scriptedDriver{onRollback: func() {}}).conn(t)
+		ctx, _ := under(t, ctx, locks, "a")
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		db := lateBeginner{conn, func() { cancel(); synctest.Wait() }}
+		err := fence.Transact(ctx, db, fence.MySQL, nil, func(context.Context, *sql.Tx) error { return nil })
+		require.ErrorIs(t, err, context.Canceled)
+		require.NoError(t, conn.PingContext(t.Context()))
 	})
 }
 

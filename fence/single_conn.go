@@ -19,32 +19,24 @@ type singleConn interface {
 	Close() error
 }
 
-// rollbackPatience is how long a rollback may take before the driver is told to give the connection up.
-const rollbackPatience = time.Second
+// abortPatience is how long after the end of its life a transaction's own context ends, so that the driver can stop waiting
+// for a silent database. Our rollback has begun long before.
+const abortPatience = time.Second
 
 // beginOnConn begins a transaction that is rolled back when life ends.
 func beginOnConn(life context.Context, conn singleConn, d Dialect, opts *sql.TxOptions) (sqlTx, error) {
-	own, giveUp := context.WithoutCancel(life), func() {}
-	if d != SQLite { // which is never silent, and whose connection may be the only copy of the database
-		own, giveUp = context.WithCancel(own)
-	}
-	stop := context.AfterFunc(life, giveUp)
+	own, giveUp := context.WithCancel(context.WithoutCancel(life))
+	context.AfterFunc(life, func() { time.AfterFunc(abortPatience, giveUp) })
 	tx, err := conn.BeginTx(own, opts)
-	if !stop() {
-		giveUp() // now, and not between the rollback and its check below
-	}
 	if err != nil {
 		return sqlTx{}, err
 	}
-	rollback := sync.OnceValue(func() error {
-		defer time.AfterFunc(rollbackPatience, giveUp).Stop()
-		return tx.Rollback()
-	})
+	rollback := sync.OnceValue(tx.Rollback) // its second caller waits for the first
 	context.AfterFunc(life, func() { _ = rollback() })
 	return sqlTx{tx, d, func() error {
 		err := rollback()
 		if errors.Is(err, sql.ErrTxDone) && own.Err() != nil {
-			// life has ended just as the transaction began, so database/sql is rolling back after all. Only Close waits for that.
+			// The begin has succeeded just as the patience ran out, so database/sql is rolling back after all. Only Close waits for that.
 			_ = conn.Close()
 		}
 		return err
