@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -12,8 +14,9 @@ import (
 
 // A background runs jobs that their callers do not wait for.
 type background struct {
-	locks *redislock.LockManager
-	jobs  sync.WaitGroup
+	locks      *redislock.LockManager
+	jobs       sync.WaitGroup
+	turnedAway atomic.Int64
 }
 
 // Later starts a job. With a session of its own, the job waits for its turn, even if the caller has the order's lock.
@@ -22,7 +25,9 @@ func (b *background) Later(ctx context.Context, order string, job func(context.C
 	ctx = b.locks.Session(context.WithoutCancel(ctx))
 	b.jobs.Go(func() {
 		if err := b.locks.Do(ctx, "order:"+order, 10*time.Second, job); err != nil {
-			log.Print(err)
+			if log.Print(err); errors.Is(err, redislock.ErrClosed) {
+				b.turnedAway.Add(1)
+			}
 		}
 	})
 }
@@ -38,9 +43,17 @@ func (b *background) Shutdown(ctx context.Context) error {
 	go func() { b.jobs.Wait(); close(done) }()
 	select {
 	case <-done:
-		return b.locks.Shutdown(ctx)
 	case <-halfTime:
 	case <-ctx.Done():
 	}
-	return errors.Join(errors.New("some jobs may not have begun"), b.locks.Shutdown(ctx))
+	err := b.locks.Shutdown(ctx)
+	select {
+	case <-done:
+	case <-ctx.Done():
+		return errors.Join(err, errors.New("some jobs may not have finished"))
+	}
+	if n := b.turnedAway.Load(); n > 0 {
+		return errors.Join(err, fmt.Errorf("%d jobs were turned away", n))
+	}
+	return err
 }

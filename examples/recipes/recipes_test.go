@@ -428,7 +428,7 @@ func TestJobInTheBackgroundWaitsForItsCaller(t *testing.T) {
 }
 
 func TestStopFinishesTheJobsInTheBackgroundOrFails(t *testing.T) {
-	for count, fits := range map[int32]bool{10: true, 30: false} {
+	for count, fits := range map[int32]bool{10: true, 12: true, 30: false} {
 		synctest.Test(t, func(t *testing.T) {
 			adaptertest.DefaultTranscript(t)
 			jobs := &background{locks: redislocktest.New(t).Another()}
