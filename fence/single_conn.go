@@ -26,13 +26,21 @@ const abortPatience = time.Second
 // beginOnConn begins a transaction that is rolled back when life ends.
 func beginOnConn(life context.Context, conn singleConn, d Dialect, opts *sql.TxOptions) (sqlTx, error) {
 	own, giveUp := context.WithCancel(context.WithoutCancel(life))
-	context.AfterFunc(life, func() { time.AfterFunc(abortPatience, giveUp) })
+	ended := make(chan struct{})
+	context.AfterFunc(life, func() {
+		select {
+		case <-ended: // a timer that ran on would keep the values of the caller's context alive
+		case <-time.After(abortPatience):
+			giveUp()
+		}
+	})
 	tx, err := conn.BeginTx(own, opts)
 	if err != nil {
+		close(ended)
 		return sqlTx{}, err
 	}
 	rollback := sync.OnceValue(tx.Rollback) // its second caller waits for the first
-	context.AfterFunc(life, func() { _ = rollback() })
+	context.AfterFunc(life, func() { _ = rollback(); close(ended) })
 	return sqlTx{tx, d, func() error {
 		err := rollback()
 		if errors.Is(err, sql.ErrTxDone) && own.Err() != nil {
