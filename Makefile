@@ -5,7 +5,7 @@
 test: ## while you work: the library on every topology (minutes)
 	@$(MAKE) --no-print-directory -C test $@
 
-check: ## before a merge: all modules and the linters, as in CI's main job (up to 20 minutes)
+check: ## before a merge: all modules and the linters, as in CI's main job (over an hour from an empty cache)
 	@.ci/run
 
 check-long: ## before a release: chaos, mutants, models, other servers and clients (hours)
