@@ -13,6 +13,7 @@ import (
 
 	"github.com/redislock/redislock/internal/calls"
 	"github.com/redislock/redislock/internal/errs"
+	"github.com/redislock/redislock/internal/goredis"
 	"github.com/redislock/redislock/internal/inspect"
 	"github.com/redislock/redislock/internal/lock"
 	"github.com/redislock/redislock/internal/ownvalue"
@@ -78,7 +79,7 @@ func (w *listing) scanAll(pattern string) {
 				w.m.away.Delete(i)
 			}
 			if err != nil {
-				if !w.fail("", w.m.errors.Scan(i+1, len(servers), w.m.quorum, err)) {
+				if !w.fail("", w.m.errors.Scan(i+1, len(servers), w.m.quorum, withAddress(err, client))) {
 					return
 				}
 				break
@@ -89,6 +90,15 @@ func (w *listing) scanAll(pattern string) {
 			cursor = page.next
 		}
 	}
+}
+
+// withAddress adds a server's address to an error that lacks it, as that of a silent server does.
+func withAddress(err error, client redis.UniversalClient) error {
+	c, ok := client.(interface{ Options() *redis.Options })
+	if !ok || goredis.IsSentinel(c.Options()) || strings.Contains(err.Error(), c.Options().Addr) {
+		return err
+	}
+	return fmt.Errorf("%w (%s)", err, c.Options().Addr)
 }
 
 // timeoutFor returns how long a step waits for the server with that index.

@@ -43,6 +43,7 @@ func TestLocksWaitsLongForAHangingNodeOnlyOnce(t *testing.T) {
 				failure, ok := errors.AsType[*redislock.ScanError](failures[0])
 				require.True(t, ok)
 				require.Equal(t, &redislock.ScanError{Server: 2, Servers: 3, Quorum: true, Err: failure.Err}, failure)
+				require.ErrorContains(t, failure, p.Ways[1].Client.Options().Addr, "a silent node is named too")
 			}
 			time.Sleep(time.Minute)
 			took, _ := scan()
