@@ -77,14 +77,11 @@ func (p *Page) keyDisplayedAs(ctx context.Context, text string) (string, error) 
 // maxMessage is the maximum length of an error's message on the page, in bytes.
 const maxMessage = 1024
 
-// messageOf returns the first of several errors, shortened, and says how many more there are.
+// messageOf returns the messages of one error or several in one line, shortened.
 func messageOf(err error) string {
-	first, rest, more := strings.Cut(err.Error(), "\n")
-	if len(first) > maxMessage {
-		first = strings.ToValidUTF8(first[:maxMessage], "") + "..."
+	text := strings.ReplaceAll(err.Error(), "\n", "; ")
+	if len(text) > maxMessage {
+		text = strings.ToValidUTF8(text[:maxMessage], "") + "..."
 	}
-	if more {
-		first += " (and " + strconv.Itoa(1+strings.Count(rest, "\n")) + " more)"
-	}
-	return first
+	return text
 }

@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -45,74 +44,38 @@ func wishOf(query url.Values) (wish, error) {
 	return w, nil
 }
 
-// matches reports whether each lowercase search word occurs in the key or in a holder's details. A word that ends in *
-// matches the beginning of the key, with or without the manager's prefix.
-func matches(l *survey.Lock, words []string, prefix string) bool {
-	for _, word := range words {
-		if start, ok := strings.CutSuffix(word, "*"); ok {
-			if !strings.HasPrefix(strings.ToLower(l.Key), start) && !strings.HasPrefix(strings.ToLower(strings.TrimPrefix(l.Key, prefix)), start) {
-				return false
-			}
-			continue
-		}
-		found := strings.Contains(strings.ToLower(l.Key), word) || strings.Contains(strings.ToLower(survey.Display(l.Key)), word)
-		for i := 0; i < len(l.Holders) && !found; i++ {
-			p := &l.Holders[i]
-			found = strings.Contains(strings.ToLower(p.Owner+"\n"+p.Host), word) || strconv.Itoa(p.PID) == word || strings.HasPrefix(p.ID, word)
-			for _, text := range p.Note {
-				found = found || strings.Contains(strings.ToLower(text), word)
-			}
-		}
-		if !found {
-			return false
-		}
-	}
-	return true
-}
-
-// found returns the locks that match the viewer's search, in the requested order.
-func (p *Page) found(w wish, r *survey.Reading) []*survey.Lock {
-	prefix := ""
-	if m, err := p.manager(); err == nil {
-		prefix = m.Prefix()
-	}
-	words := strings.Fields(strings.ToLower(w.search))
-	var all []*survey.Lock
-	for i := range r.Locks {
-		if l := &r.Locks[i]; matches(l, words, prefix) {
-			all = append(all, l)
-		}
-	}
-	slices.SortFunc(all, survey.Orders[w.sort])
-	return all
-}
-
 // A view is one event to a browser, as JSON. Its keys and names are in the form of survey.Display.
 type view struct {
-	At         int64          `json:"at"` // when Redis was read, in ms since 1970; 0: not yet
-	Now        int64          `json:"now"`
-	Took       float64        `json:"took_seconds"`
-	Failure    string         `json:"failure,omitempty"` // why there is nothing newer
-	Missing    string         `json:"missing,omitempty"` // what could not be read
-	Locks      int            `json:"locks"`
-	Waiting    int            `json:"waiting"`
-	Contended  int            `json:"contended"`
-	Handovers  *float64       `json:"handovers,omitempty"` // see handoverRate
-	Guard      *guardPause    `json:"restart_guard,omitempty"`
-	Found      int            `json:"found"`
-	Rows       []survey.State `json:"rows"`
-	Longest    *survey.State  `json:"longest,omitempty"`            // see longest
-	Deadlocked []string       `json:"possible_deadlocks,omitempty"` // keys, sorted
-	Key        *detail        `json:"key,omitempty"`
-	Plots      plots          `json:"plots"`
-	Own        *own           `json:"own,omitempty"`
-	Mishaps    []mishap       `json:"mishaps,omitempty"` // the newest first
-	CanBreak   bool           `json:"can_break"`
+	At         int64         `json:"at"` // when Redis was read, in ms since 1970; 0: not yet
+	Now        int64         `json:"now"`
+	Took       float64       `json:"took_seconds"`
+	Failure    string        `json:"failure,omitempty"` // why there is nothing newer
+	Missing    string        `json:"missing,omitempty"` // what could not be read
+	Locks      int           `json:"locks"`
+	Waiting    int           `json:"waiting"`
+	Contended  int           `json:"contended"`
+	Handovers  *float64      `json:"handovers,omitempty"` // see handoverRate
+	Guard      *guardPause   `json:"restart_guard,omitempty"`
+	Found      int           `json:"found"`
+	Rows       []row         `json:"rows"`
+	Longest    *survey.State `json:"longest,omitempty"`            // see longest
+	Deadlocked []string      `json:"possible_deadlocks,omitempty"` // keys, sorted
+	Key        *detail       `json:"key,omitempty"`
+	Plots      plots         `json:"plots"`
+	Own        *own          `json:"own,omitempty"`
+	Mishaps    []mishap      `json:"mishaps,omitempty"` // the newest first
+	CanBreak   bool          `json:"can_break"`
 
 	Away           string `json:"nodes_away,omitempty"`      // see survey.Gaps.Away
 	WaitingUnknown bool   `json:"waiting_unknown,omitempty"` // Waiting and Contended are only lower bounds
 	PauseUnknown   bool   `json:"pause_unknown,omitempty"`   // there may be a pause, although Guard is nil
 	Pattern        string `json:"pattern,omitempty"`         // a page that stays open outlives its server's options
+}
+
+// A row is a lock in the list.
+type row struct {
+	survey.State
+	Matched []string `json:"matched,omitempty"` // see unseenMatches
 }
 
 // A detail is the state of the key that a viewer has chosen.
@@ -143,7 +106,7 @@ func (p *Page) view(ctx context.Context, w wish, r *survey.Reading, failure erro
 		found := p.found(w, r)
 		v.Found = len(found)
 		for _, l := range found[:min(w.rows, len(found))] {
-			v.Rows = append(v.Rows, forDisplay(g.State(l)))
+			v.Rows = append(v.Rows, row{forDisplay(g.State(l)), unseenMatches(l, w.words())})
 		}
 		if l := longest(r); l != nil {
 			s := forDisplay(l.State())

@@ -48,6 +48,26 @@ func TestKeysAreReadableAtEveryWidth(t *testing.T) {
 	}
 }
 
+func TestNarrowListKeepsANumberInOneLine(t *testing.T) {
+	s := newScene(t)
+	keys := map[string]string{"shop:order:412": "412", "shop:warehouse:north:order:1234567890": "1234567890"}
+	for key := range keys {
+		s.hold("billing", key)
+	}
+	s.do(chromedp.EmulateViewport(320, 568), chromedp.Navigate(s.url))
+	for key, number := range keys {
+		s.until(rowOf(key))
+		require.Equal(t, "1", s.text(fmt.Sprintf(`(key => {
+			const text = [...key.lastChild.childNodes, ...key.firstChild.childNodes].find(n => n.data?.endsWith(%[1]q)), range = new Range();
+			range.setStart(text, text.length - %[1]q.length);
+			range.setEnd(text, text.length);
+			return String(range.getClientRects().length);
+		})(%[2]s.querySelector(".key"))`, number, rowOf(key))), key)
+	}
+	s.do(chromedp.EmulateViewport(700, 568))
+	s.until(`[...document.querySelectorAll("tbody .key")].every(key => key.clientHeight < 30)`)
+}
+
 func TestARowFarDownOpensInView(t *testing.T) {
 	s := newScene(t)
 	s.holdMany(100)

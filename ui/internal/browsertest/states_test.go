@@ -151,7 +151,7 @@ func TestEachStateOfAKeyInABrowser(t *testing.T) {
 	s := newScene(t)
 	s.playStates()
 	s.do(chromedp.Navigate(s.url))
-	s.shows(`document.querySelector("#figures")`, `Locks6Waiting9 on 6 locks.*Possible deadlock2 locks account:7`)
+	s.shows(`document.querySelector("#figures")`, `Locks6Waiting9 on 6 locks.*Possible deadlockaccount:7 and 1 more`)
 	s.shows(`document.querySelector("#plots")`, `Handovers/s≥ 0 now`)
 	s.shows(rowOf("catalog"), `and 2 more.*shared\d`)
 	s.shows(rowOf("exports"), `3/3 permits.*4$`)

@@ -53,10 +53,11 @@ func TestQuorumWithWaitersAndADeadNode(t *testing.T) {
 	s.do(chromedp.EmulateViewport(320, 568))
 	s.accessible()
 
-	nodes[1].Kill()
+	nodes[1].Freeze()
 	s.shows(state, "Redis cannot be read")
+	s.shows(trouble, "server 1 of 3.*"+nodes[0].Addr+".*server 2 of 3.*"+nodes[1].Addr)
 	nodes[0].Run()
-	nodes[1].Run()
+	nodes[1].Thaw()
 	s.until("!" + trouble)
 	s.noComplaints()
 }
@@ -88,4 +89,19 @@ func TestClusterWithADeadMaster(t *testing.T) {
 	s.shows(figures, "^Locksnot knownWaitingnot known")
 	s.shows(trouble, "^Some locks may be missing")
 	s.noComplaints()
+}
+
+// In a cluster, the page learns of one master's pause from a refused call, and does not know which keys that covers.
+func TestBreakDoesNotPromiseAPauseOfAnotherMaster(t *testing.T) {
+	s := newScene(t)
+	s.hold("billing", "order:42")
+	s.queue("order:42", 1)
+	pause := &redislock.PauseError{Left: time.Hour}
+	s.page.Observe(redislock.Event{Kind: redislock.EventFailed, At: time.Now(), Key: "other", Err: pause})
+	s.do(chromedp.Navigate(s.url + "?key=order:42"))
+	s.shows(guard, "some or all new locks")
+	s.shows(chosen, "1 waiting")
+	s.click("#chosen .grave")
+	require.Contains(t, s.text(dialog+".innerText"), "The next in the queue gets the lock.")
+	require.NotContains(t, s.text(dialog+".innerText"), "pause goes on")
 }

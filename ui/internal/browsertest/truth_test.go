@@ -203,6 +203,31 @@ func TestSearchShowsTheNoteThatHasMatched(t *testing.T) {
 	s.noComplaints()
 }
 
+func TestSearchShowsWhoAndWhatHasMatched(t *testing.T) {
+	s := newScene(t)
+	for _, name := range []string{"ann", "Bob" + hostile, "cleo"} {
+		_, err := s.process(name).Semaphore("exports", 3).Acquire(t.Context(), 1, time.Hour)
+		require.NoError(t, err)
+	}
+	long := strings.Repeat("İ", 200) + ":Needle:" + strings.Repeat("z", 200) // İ has more bytes than its lowercase
+	s.hold("ann", long)
+	s.hold("ann", "version:1.5")
+	s.hold("ann", "backup", redislock.WithNote(map[string]string{"by": "redislock run", "grace": "1.5s", "run": "x.y"}))
+	matched := `document.querySelector("tbody th .facts")`
+	for _, c := range []struct{ search, key, want string }{
+		{"exports+bob", "exports", "^held by " + regexp.QuoteMeta("Bob"+hostile) + ` \(.+ \d+\)$`},
+		{"needle", long, "^…İ{11}:Needle:z{11}…$"},
+		{"x.y", "backup", "^run=x.y$"},
+		{"1.5", "version:1.5", "^$"}, // and not the job, by its grace
+	} {
+		s.do(chromedp.Navigate(s.url + "?search=" + c.search))
+		s.until(rowOf(c.key))
+		s.shows(matched, c.want)
+		require.Equal(t, "1 found", s.text(`document.querySelector("#found").textContent`), c.search)
+	}
+	s.noComplaints()
+}
+
 // No goroutine both holds and waits, but the page cannot tell that from a deadlock within the process.
 func TestTwoBusyKeysRaiseNoAlarm(t *testing.T) {
 	s := newScene(t)
@@ -212,7 +237,7 @@ func TestTwoBusyKeysRaiseNoAlarm(t *testing.T) {
 	s.queue("a", 1)
 	s.queue("b", 1)
 	s.do(chromedp.Navigate(s.url + "?key=a"))
-	s.shows(figures, "Possible deadlock.*only a hint")
+	s.shows(figures, `Possible deadlocka and 1 more \(only a hint`)
 	s.shows(chosen, "Possible deadlock")
 	require.Empty(t, s.text(`[...document.querySelectorAll(".bad")].map(e => e.textContent).join()`))
 	colour := func(element string) string { return s.text("getComputedStyle(" + element + ").color") }
