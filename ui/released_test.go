@@ -19,7 +19,7 @@ import (
 	redislockui "github.com/redislock/redislock/ui"
 )
 
-// The routes and JSON fields in this file were released up to 1930e616. Others may be added, but these may not change.
+// The routes and JSON fields in this file were released up to c00b2994. Others may be added, but these may not change.
 
 // request returns the answer to a request that lasts at most half a second.
 func request(t *testing.T, page http.Handler, method, path string) *httptest.ResponseRecorder {

@@ -11,7 +11,7 @@ import (
 )
 
 // Dashboards and alerts depend on these names, types and labels, as Prometheus has them. They were released up to
-// 1930e616: metrics may be added, but none of these may change.
+// c00b2994: metrics may be added, but none of these may change.
 func TestReleasedMetricsStillExist(t *testing.T) {
 	released := map[string]string{
 		"redislock_wait_duration_seconds": "histogram class immediate mode result",

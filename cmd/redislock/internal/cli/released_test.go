@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scripts depend on what these tests list, which was released up to 1930e616. Add to the lists, and remove nothing.
+// Scripts depend on what these tests list, which was released up to c00b2994. Add to the lists, and remove nothing.
 
 func TestReleasedFlags(t *testing.T) {
 	t.Parallel()

@@ -54,7 +54,9 @@ func TestQuorumIsShownWithoutItsWaitersAndDespiteADeadNode(t *testing.T) {
 	require.Regexp(t, "^not known .* order:42", top.Line())
 
 	var r reading
-	require.NoError(t, json.Unmarshal([]byte(s.Start(t, with("--json", "top", "parcel:*")...).Line()), &r))
+	line := s.Start(t, with("--json", "top", "parcel:*")...).Line()
+	hasFields(t, line, "waiting_unknown:bool nodes_away:string")
+	require.NoError(t, json.Unmarshal([]byte(line), &r))
 	require.True(t, r.WaitingUnknown)
 	require.Contains(t, r.Away, "server 1 of 3")
 	require.Empty(t, r.Error)
