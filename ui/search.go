@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	roomForKey = 64 // a row leaves out a part of a longer key, in bytes
-	around     = 12 // how many letters of such a key are shown on each side of a match
+	roomForKey = 32 // in bytes. A row may leave out the middle of a longer key
+	around     = 6  // how many letters of such a key are shown on each side of a match
+	maxMatches = 5  // how many matches a row names
 )
 
 // words returns the words of the search, in lowercase.
@@ -44,7 +45,7 @@ func matches(l *survey.Lock, words []string, prefix string) bool {
 				return false
 			}
 		} else if !inKey(l.Key, word) && !slices.ContainsFunc(l.Holders, func(p redislock.Party) bool {
-			return isNamed(p, word) || len(inDetails(p, word)) > 0
+			return isNamed(p, word) || len(inDetails(p, word, words)) > 0
 		}) {
 			return false
 		}
@@ -63,13 +64,16 @@ func unseenMatches(l *survey.Lock, words []string) (all []string) {
 		}
 		for _, p := range l.Holders {
 			if len(l.Holders) > 1 && isNamed(p, word) {
-				all = append(all, "held by "+nameOf(p))
+				all = append(all, nameOf(p))
 			}
-			all = append(all, inDetails(p, word)...)
+			all = append(all, inDetails(p, word, words)...)
 		}
 	}
 	slices.Sort(all)
-	return slices.Compact(all)
+	if all = slices.Compact(all); len(all) > maxMatches {
+		all = append(all[:maxMatches], "and "+strconv.Itoa(len(all)-maxMatches)+" more")
+	}
+	return all
 }
 
 func has(text, word string) bool { return strings.Contains(strings.ToLower(text), word) }
@@ -89,12 +93,11 @@ func nameOf(p redislock.Party) string {
 	return survey.Display(p.Owner) + " (" + survey.Display(p.Host) + " " + pid + ")"
 }
 
-// inDetails returns a holder's notes and id, where the word matches them. The notes that the command writes by itself
-// are alike for all its jobs, so they match only as a whole.
-func inDetails(p redislock.Party, word string) (all []string) {
-	_, automatic := survey.BreakGrace(p)
+// inDetails returns a holder's notes and id, where one of the search's words matches them.
+func inDetails(p redislock.Party, word string, search []string) (all []string) {
+	_, isJob := survey.BreakGrace(p)
 	for name, text := range p.Note {
-		if has(text, word) && (!automatic || strings.EqualFold(text, word)) {
+		if has(text, word) && (!isJob || isMeant(name, text, word, search)) {
 			all = append(all, survey.Display(name)+"="+survey.Display(text))
 		}
 	}
@@ -104,15 +107,25 @@ func inDetails(p redislock.Party, word string) (all []string) {
 	return all
 }
 
+// isMeant reports whether a search is for a note that the command has written by itself. Those are alike for all its
+// jobs, so the search must have the whole note, or the beginning of the run's id.
+func isMeant(name, text, word string, search []string) bool {
+	text = strings.ToLower(text)
+	if name == "run" {
+		return strings.HasPrefix(text, word)
+	}
+	return !slices.ContainsFunc(strings.Fields(text), func(part string) bool { return !slices.Contains(search, part) })
+}
+
 // excerpt returns the part of a long key around a word, or "" if the key is short or lacks the word.
 func excerpt(key, word string) string {
 	before, _, found := strings.Cut(strings.ToLower(key), word)
 	if !found || len(survey.Display(key)) <= roomForKey {
 		return ""
 	}
-	letters, at := []rune(key), utf8.RuneCountInString(before) // lowercase changes the number of bytes, but not of letters
+	letters, at := strings.Split(key, ""), utf8.RuneCountInString(before) // lowercase changes the number of bytes, but not of letters
 	from, to := max(0, at-around), min(len(letters), at+utf8.RuneCountInString(word)+around)
-	part := survey.Display(string(letters[from:to]))
+	part := survey.Display(strings.Join(letters[from:to], ""))
 	if from > 0 {
 		part = "…" + part
 	}

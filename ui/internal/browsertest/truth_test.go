@@ -209,15 +209,16 @@ func TestSearchShowsWhoAndWhatHasMatched(t *testing.T) {
 		_, err := s.process(name).Semaphore("exports", 3).Acquire(t.Context(), 1, time.Hour)
 		require.NoError(t, err)
 	}
-	long := strings.Repeat("İ", 200) + ":Needle:" + strings.Repeat("z", 200) // İ has more bytes than its lowercase
+	long := strings.Repeat("İ", 200) + "\xff:Needle:" + strings.Repeat("z", 200) // İ has more bytes than its lowercase
 	s.hold("ann", long)
 	s.hold("ann", "version:1.5")
 	s.hold("ann", "backup", redislock.WithNote(map[string]string{"by": "redislock run", "grace": "1.5s", "run": "x.y"}))
 	matched := `document.querySelector("tbody th .facts")`
 	for _, c := range []struct{ search, key, want string }{
-		{"exports+bob", "exports", "^held by " + regexp.QuoteMeta("Bob"+hostile) + ` \(.+ \d+\)$`},
-		{"needle", long, "^…İ{11}:Needle:z{11}…$"},
-		{"x.y", "backup", "^run=x.y$"},
+		{"exports+bob", "exports", "^" + regexp.QuoteMeta("Bob"+hostile) + ` \(.+ \d+\)$`},
+		{"needle", long, `^…"İ{4}\\xff:Needle:z{5}"…$`},
+		{"x.", "backup", "^run=x.y$"},
+		{"redislock+run", "backup", "^by=redislock run$"},
 		{"1.5", "version:1.5", "^$"}, // and not the job, by its grace
 	} {
 		s.do(chromedp.Navigate(s.url + "?search=" + c.search))
