@@ -56,7 +56,7 @@ jobs:
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
       - run: git config --global --add safe.directory '*'
-      - run: make --keep-going test real-time fake-time
+      - run: make --keep-going test real-time plain fake-time
 
   macos:
     runs-on: macos-latest
@@ -67,7 +67,7 @@ jobs:
         with:
           go-version: "1.27"
       - run: brew install redis
-      - run: make --keep-going help test real-time fake-time
+      - run: make --keep-going help test real-time plain fake-time
 
   windows:
     runs-on: windows-latest
