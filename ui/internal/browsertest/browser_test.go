@@ -40,20 +40,34 @@ type tab struct {
 	complaints []string
 }
 
-func openTab(t *testing.T) *tab {
-	opts := append(chromedp.DefaultExecAllocatorOptions[:],
+// browser is the context of the Chromium that all tests share, as a start costs seconds.
+var browser context.Context
+
+var startBrowser = sync.OnceValue(func() error { return chromedp.Do(browser) })
+
+func TestMain(m *testing.M) {
+	opts := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.DisableGPU, // which it would imitate
 		chromedp.WSURLReadTimeout(patience), chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("blink-settings", "primaryHoverType=2,availableHoverTypes=2"), // it has a mouse
 	)
 	if os.Geteuid() == 0 {
 		opts = append(opts, chromedp.NoSandbox) // which root cannot have
 	}
-	ctx, end := chromedp.NewExecAllocator(t.Context(), opts...)
-	t.Cleanup(end)
-	ctx, closeTab := chromedp.NewContext(ctx)
+	allocator, end := chromedp.NewExecAllocator(context.Background(), opts...)
+	defer end()
+	var closeBrowser context.CancelFunc
+	browser, closeBrowser = chromedp.NewContext(allocator)
+	defer closeBrowser()
+	m.Run()
+}
+
+// openTab opens a window that shares no cookies, passwords or cache with the others.
+func openTab(t *testing.T) *tab {
+	require.NoError(t, startBrowser(), "is there a Chromium? apt-get install -y chromium")
+	ctx, closeTab := chromedp.NewContext(browser, chromedp.WithNewBrowserContext())
 	t.Cleanup(closeTab)
 	b := &tab{t: t, ctx: ctx}
-	require.NoError(t, chromedp.Do(ctx), "is there a Chromium? apt-get install -y chromium")
+	require.NoError(t, chromedp.Do(ctx))
 	console := chromedp.Console(ctx)
 	go func() { // ends with the tab
 		for message, err := range console {
