@@ -148,7 +148,7 @@ func TestShutdownGoesOnWhileRedisAnswers(t *testing.T) {
 	harness.InBubble(t, func(t *testing.T, b *harness.Bubble) {
 		other := b.Another(t).Manager
 		harness.Acquire(t, other, "key", time.Hour)
-		b.Delay.Store(int64(2500 * time.Millisecond))
+		b.Delay.Store(int64(2200 * time.Millisecond)) // writes are delayed one after another, and two must take less than 5 s
 		for range 3 {
 			b.Manager.Lock(ctx, "key", time.Hour)
 		}
