@@ -20,6 +20,7 @@ jobs:
       matrix:
         targets:
           - heavy troubles latest
+          - all-modules
           - cross-vet
           - every-release
           - clients

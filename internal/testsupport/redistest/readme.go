@@ -55,6 +55,9 @@ var (
 // and listens on a free port. changes are pairs of a text in the program and its replacement.
 func BuildReadme(t testing.TB, page string, changes ...string) *Program {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("builds a program, which is too slow for -short")
+	}
 	NeedServer(t) // before the time for a build is spent
 	text, err := os.ReadFile(page)
 	must(t, err)

@@ -42,6 +42,9 @@ func newScene(t *testing.T, opts ...redislock.Option) *scene {
 }
 
 func newSceneOn(t *testing.T, connect connector, opts ...redislock.Option) *scene {
+	if testing.Short() {
+		t.Skip("-short has only the tour of TestInABrowser")
+	}
 	s := &scene{connect: connect, processes: make(map[string]*redislock.LockManager), tab: openTab(t)}
 	page, err := redislockui.New(redislockui.WithTitle("orders, production"), redislockui.WithBreak(token))
 	require.NoError(t, err)
