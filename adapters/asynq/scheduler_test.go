@@ -91,6 +91,9 @@ func run(t *testing.T, manager *redislock.LockManager, newScheduler func() (asyn
 // The clocks of bubbles begin at a full second.
 
 func TestTaskIsEnqueuedOncePerSecondAcrossLeaderChanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		locks, e := redislocktest.New(t), new(enqueued)
 		begin := time.Now()

@@ -23,6 +23,9 @@ import (
 // The clocks of bubbles begin at a full minute.
 
 func TestEachRunExecutesOnceDespiteClockSkew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	for name, job := range map[string]struct {
 		takes time.Duration
 		runs  int

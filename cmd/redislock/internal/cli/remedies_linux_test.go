@@ -23,6 +23,9 @@ func crontab(t *testing.T) (limit, call string) {
 }
 
 func TestReadmeCrontabDoesNotHideAHungJob(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	s, _, client := clitest.Serve(t)
 	limit, call := crontab(t)
 	night := func(limit, job string) *clitest.Process { return s.Script(t, "exec "+limit+call+`sh -c "$0"`, job) }

@@ -63,6 +63,9 @@ func startTLS(t *testing.T, files string) (port string) {
 }
 
 func TestConnectionVariants(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "") // the path of a socket must be short
 	require.NoError(t, err)

@@ -30,6 +30,9 @@ func TestDoctorNamesAllThatPersistenceNeeds(t *testing.T) {
 }
 
 func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	servers := []*redis.Client{clitest.Behind(t), clitest.Behind(t)}
 	s := clitest.Imitation{Subscriptions: servers[0].Options().Addr, Answer: func(args []string) (any, error) {
@@ -46,6 +49,9 @@ func TestDoctorDetectsAProxyOverIndependentServers(t *testing.T) {
 }
 
 func TestDoctorDetectsNonAtomicScripts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	server := clitest.Behind(t)
 	s := clitest.Imitation{Subscriptions: server.Options().Addr, Answer: func(args []string) (any, error) {
@@ -100,6 +106,9 @@ func TestDoctorProbesCommandsInsideScripts(t *testing.T) {
 }
 
 func TestDoctorRecommendsPollingWithoutSubscribe(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	t.Parallel()
 	server := clitest.Behind(t)
 	s := clitest.Imitation{Answer: func(args []string) (any, error) { return clitest.Forward(server, args) }}.Start(t)

@@ -14,6 +14,9 @@ import (
 // Each script leaves something that never ends, and exits once that has written its process ID and taken its last shape.
 // The daemons are imitations. They end with the test.
 func TestWhichLeftoversFailTheJob(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	s, _, _ := clitest.Serve(t)
 	const (
 		prelude = `exec >/dev/null; export file=$0 idle="tail -f --pid=$1 -s 0.1 /dev/null" stay='echo $$ >"$file"; exec $idle'; `

@@ -155,6 +155,9 @@ func TestAWaitIsAnnouncedOnlyOnATerminal(t *testing.T) {
 }
 
 func TestTheEchoIsRestoredForProcessesThatCannotDoSo(t *testing.T) {
+	if testing.Short() {
+		t.Skip("too slow for -short")
+	}
 	s, _, _ := clitest.Serve(t)
 	for key, c := range map[string]struct{ then, want string }{
 		"left behind": {leaving(`trap 'stty echo </dev/tty; exit' TERM`, "sleep 100"), "echo"},
