@@ -194,6 +194,27 @@ func TestVerdictFollowsRedissLatestWord(t *testing.T) {
 	}
 }
 
+// Each campaign of Lead is a new call, and the context may end before the latest has had an answer.
+func TestVerdictOfLeadAtEveryMomentOfAnOutage(t *testing.T) {
+	eachAcquisition(t, quorum, func(t *testing.T, w *world, _ map[string]acquisition) {
+		w.own.network.roundTrip.Store(int64(30 * time.Millisecond))
+		require.NoError(t, w.own.Do(w.ctx, "{a}earlier", ttl, nothing))
+		outages["LOADING"](w)
+		var results []func() error
+		for i := range 50 {
+			results = append(results, (&scene{world: w}).start(func() error {
+				ctx, cancel := context.WithTimeout(w.ctx, time.Second+time.Duration(i)*10*time.Millisecond)
+				defer cancel()
+				return w.own.Lead(ctx, fmt.Sprint("{a}", i), ttl, nothing)
+			}))
+		}
+		for _, result := range results {
+			err := result()
+			assert.Equal(t, unavailable, verdictOf(err), err)
+		}
+	})
+}
+
 // A caller that tries again after ErrUnavailable, or skips its work after ErrNotAcquired, relies on the function not having begun.
 func TestVerdictOnceTheFunctionHasBegun(t *testing.T) {
 	for _, kind := range topologies {
