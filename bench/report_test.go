@@ -237,6 +237,15 @@ func TestReadmeShowsTheRangeOverTheRounds(t *testing.T) {
 	require.Contains(t, string(svg), ">1,980<")
 }
 
+func TestReadmeNamesTheWorstRate(t *testing.T) {
+	r := &results{}
+	for scenario, ours := range map[string]float64{"uncontended/1": 60, "contended/16x1@1ms": 40, "keys/64x4": 200} {
+		r.Samples = append(r.Samples, measured(scenario, redislockPeer.name, 0, "pairs/s", ours),
+			measured(scenario, bsmPeer.name, 0, "pairs/s", 100), measured(scenario, redsyncPeer.name, 0, "pairs/s", 50))
+	}
+	require.Contains(t, r.readme(), "\n0.40 times that of bsm/redislock (one key, 16 managers of one caller; + 1 ms).")
+}
+
 func TestGuardsTargetIsOnTheServiceWithOneMillisecondAdded(t *testing.T) {
 	s := append(someService("service/1000@1ms").Samples, measured("service/1000@1ms", guardPeer.name, 0, waitFigure("hot", 99), 120_000))
 	guard := find(t, s.targets(), "WithRestartGuard, + 1 ms, hot key")

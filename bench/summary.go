@@ -77,7 +77,34 @@ func (r *results) readme() string {
 		d.text("[An ideal fair lock](bench/README.md#the-ideal-fair-lock), with one round trip for each handover, would give the hot key\n"+
 			"%s ms. That figure is computed for the same arrivals.", medianAndRange("", 1000)(func(string) summary { return ideal }))
 	}
+	d.worstRate()
 	return d.String()
+}
+
+// worstRate names the row of the summary's rates in which the library is furthest behind the fastest other one.
+func (d *document) worstRate() {
+	var worst summary
+	var sentence string
+	consider := func(scenario, text string) {
+		if ratio, best := d.ratioToBestPeer(scenario); ratio.rounds > 0 && (worst.rounds == 0 || ratio.median < worst.median) {
+			worst, sentence = ratio, fmt.Sprintf("%s times that of %s (%s; %s)", hundredths(ratio.median), best, text, nameOfWay(scenario))
+		}
+	}
+	for i, scenario := range uncontendedAt(0) {
+		text := fmt.Sprintf("%s goroutines with a key each", thousands(float64(goroutines[i])))
+		if goroutines[i] == 1 {
+			text = "one goroutine on a free key"
+		}
+		consider(scenario, text)
+		consider(atRoundTrip(scenario, far), text)
+	}
+	for _, h := range headlines {
+		consider(h.scenario, h.text)
+		consider(atRoundTrip(h.scenario, near), h.text)
+	}
+	if worst.rounds > 0 {
+		d.text("In [the tables of locks per second](docs/performance.md#measured), redislock's worst rate is\n%s.", sentence)
+	}
 }
 
 // summary returns the few tables that docs/performance.md shows.
@@ -143,10 +170,15 @@ func (d *document) headlineRates() {
 
 const notMeasured = "–"
 
+// ratioToBestPeer returns the library's rate as a multiple of that of the fastest other library, and that one's name.
+func (d *document) ratioToBestPeer(scenario string) (summary, string) {
+	best := d.samples.best(scenario, "pairs/s", namesOf(rival, topologyOf(scenario))...)
+	return d.samples.ratio(scenario, redislockPeer.name, best, "pairs/s"), best
+}
+
 // againstBestPeer compares the library's rate with that of the fastest other library.
 func (d *document) againstBestPeer(scenario string) string {
-	best := d.samples.best(scenario, "pairs/s", namesOf(rival, topologyOf(scenario))...)
-	ratio := d.samples.ratio(scenario, redislockPeer.name, best, "pairs/s")
+	ratio, best := d.ratioToBestPeer(scenario)
 	ours := d.cell(scenario, redislockPeer.name, median("pairs/s", 1))
 	if ratio.rounds == 0 {
 		return ours
