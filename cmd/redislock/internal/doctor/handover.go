@@ -4,6 +4,7 @@ package doctor
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/redislock/redislock"
@@ -42,6 +43,7 @@ func (x *Examination) handover(ctx context.Context, newManager managerFunc) {
 		managers[i] = m
 	}
 	const ttl = 10 * time.Second
+	asked := time.Now()
 	first, err := managers[0].Acquire(ctx, x.Key, ttl, redislock.WithAutoRenew(examineWithin))
 	if err != nil {
 		fail("cannot acquire", err)
@@ -56,7 +58,9 @@ func (x *Examination) handover(ctx context.Context, newManager managerFunc) {
 	}
 	select {
 	case <-second.Settled():
-		if second.Wait().OK() && first.Err() == nil {
+		// On a slow machine, the first holder may have looked for its key on the other server by now, and found it gone.
+		vanished := time.Since(asked) < ttl && !errors.Is(first.Err(), redislock.ErrBroken)
+		if second.Wait().OK() && (first.Err() == nil || vanished) {
 			x.add("all", check, bad, "two callers held the lock at once, so their connections do not see the same keys: "+
 				"connect to one master, not to a load balancer in front of several")
 			return
