@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -27,8 +28,8 @@ import (
 // goes on, and fails if any of them waits for longer than the bound. Half of them stand
 // in line when it begins, and must not be thrown out of it. The others come amid it: they
 // may find Redis out of reach several times in a row, are told so, and call again. look
-// is a client that is not disturbed.
-func passOn(t *testing.T, look *redis.Client, managers []*redislock.LockManager, n int, ttl, bound time.Duration, disturb func()) {
+// is a client that is not disturbed. If the disturbance deletes keys, a waiter may be told that its turn was lost: see Lock.Wait.
+func passOn(t *testing.T, look *redis.Client, managers []*redislock.LockManager, n int, ttl, bound time.Duration, disturb func(), told ...error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, bound)
 	defer cancel()
@@ -42,7 +43,7 @@ func passOn(t *testing.T, look *redis.Client, managers []*redislock.LockManager,
 				l = m.Lock(ctx, "key", ttl)
 				r = l.Wait()
 			}
-			if r.Err != nil {
+			if r.Err != nil && !slices.ContainsFunc(told, func(err error) bool { return errors.Is(r.Err, err) }) {
 				t.Errorf("waiter %d: %v", i, r.Err)
 			}
 			time.Sleep(2 * time.Millisecond) // holds for a moment, so that faults meet a line
@@ -106,7 +107,7 @@ func TestNoWakeUpIsLostWithFlushAll(t *testing.T) {
 	passOn(t, client, harness.ManagersOf(t, client, 4), 50, time.Second, 40*time.Second, func() {
 		client.FlushAll(ctx)
 		time.Sleep(30 * time.Millisecond)
-	})
+	}, redislock.ErrLost)
 	harness.RequireClean(t, client)
 }
 
