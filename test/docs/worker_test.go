@@ -15,9 +15,6 @@ import (
 // The worker's README says to copy its folder. The copy cannot import the library's internal packages, or read its files.
 func TestWorkerPassesItsTestsInAModuleOfItsOwn(t *testing.T) {
 	if testing.Short() {
-		t.Skip("too slow for -short")
-	}
-	if testing.Short() {
 		t.Skip("it builds and runs another module's tests")
 	}
 	checkout, err := filepath.Abs(root)
