@@ -2,10 +2,10 @@
 
 .PHONY: test check check-long adapters bench
 
-test: ## while you work: the library on every topology (minutes)
+test: ## while you work: the library on every topology (48 s)
 	@$(MAKE) --no-print-directory -C test $@
 
-check: ## before a merge: all modules and the linters, as in CI's main job (over an hour from an empty cache)
+check: ## before a merge: all modules and the linters, as in CI's main job (18 minutes)
 	@.ci/run
 
 check-long: ## before a release: chaos, mutants, models, other servers and clients (hours)
