@@ -44,7 +44,7 @@ func BlamesRedis(err error) bool {
 	for e := err; e != nil; e = errors.Unwrap(e) {
 		switch e := e.(type) { //nolint:errorlint // the loop unwraps
 		case *errs.GaveUp: // the context has ended, for whatever reason: only the failure of the latest request counts
-			return BlamesRedis(e.Last())
+			return e.Last() != nil && BlamesRedis(e.Last())
 		case *errs.FunctionError: // Do wraps an outage that its function has returned: the function has begun
 			return false
 		case *errs.Pause, *errs.Replication: // the restart guard holds locks back, or too few replicas have confirmed one
