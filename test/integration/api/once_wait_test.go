@@ -275,6 +275,7 @@ func TestOnceReadsTheEntriesOfOneKeySideBySide(t *testing.T) {
 		const entries, callers = 5, 200
 		var stored [entries]atomic.Bool
 		var all sync.WaitGroup
+		began := time.Now()
 		for i := range callers {
 			all.Go(func() {
 				entry := &stored[i%entries]
@@ -286,6 +287,7 @@ func TestOnceReadsTheEntriesOfOneKeySideBySide(t *testing.T) {
 		}
 		all.Wait()
 		require.LessOrEqual(t, b.Manager.Stats().Acquired, uint64(2*entries))
+		require.Less(t, time.Since(began), 5*entries*time.Millisecond, "a few rounds of get for each entry, not one for each caller")
 	})
 }
 
