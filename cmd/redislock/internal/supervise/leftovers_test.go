@@ -15,6 +15,7 @@ import (
 	"github.com/redislock/redislock/cmd/redislock/internal/clitest"
 	"github.com/redislock/redislock/cmd/redislock/internal/exit"
 	"github.com/redislock/redislock/cmd/redislock/internal/terminal"
+	"github.com/redislock/redislock/internal/testsupport/redistest"
 	"github.com/stretchr/testify/require"
 )
 
@@ -51,9 +52,10 @@ func TestLeftoversFinishUnderTheLock(t *testing.T) {
 	}
 }
 
-// The reader needs longer than the default grace period, and in the last case as long as the TTL.
+// The reader needs longer than the default grace period, and in the last case as long as the TTL. It starts a process
+// within the default wait for leftovers, so the test runs alone: its neighbours start dozens.
 func TestTheReaderOfAProcessSubstitutionGetsAllOutput(t *testing.T) {
-	s, _, _ := clitest.Serve(t)
+	s := clitest.Site("redis://" + redistest.Start(t).Addr)
 	const dump = `exec bash -c 'seq 100 > >(sleep "$0"; tail -n 1; $REDISLOCK try -q "$REDISLOCK_KEY" true; echo $?)' "$0"`
 	for _, p := range []*clitest.Process{
 		s.Start(t, "run", "a", "--", "sh", "-c", dump, "1"),
