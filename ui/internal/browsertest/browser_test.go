@@ -99,7 +99,12 @@ func (b *tab) text(script string) string {
 // until waits for a condition, in JavaScript.
 func (b *tab) until(condition string) {
 	b.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
+	b.within(patience, condition)
+}
+
+func (b *tab) within(limit time.Duration, condition string) {
+	b.t.Helper()
+	for deadline := time.Now().Add(limit); ; time.Sleep(50 * time.Millisecond) {
 		is, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("!!("+condition+")"))
 		require.NoError(b.t, err, condition)
 		if is {
@@ -290,12 +295,18 @@ func TestInABrowser(t *testing.T) {
 	redis.Run()
 	b.until(`document.querySelector("#state").textContent === "live"`)
 
-	// 10,000 locks.
-	hold(10_000)
-	b.search("order:0123*")
-	b.until(`document.querySelector("#found").textContent === "10 found"`)
+	// Many locks. On a busy machine, a reading of them can end unfinished after 30 s. The page then pauses four times as
+	// long before the next one.
+	const nextReading = 3*time.Minute + patience
+	many, found := 10_000, "10,000 found"
+	if testing.Short() { // or the race detector would starve the tests of other modules
+		many, found = 1_000, "1,000 found"
+	}
+	hold(many)
+	b.search("order:0012*")
+	b.within(nextReading, `document.querySelector("#found").textContent === "10 found"`)
 	b.search("order:*")
-	b.until(`document.querySelector("#found").textContent === "10,000 found" && document.querySelectorAll("tbody tr").length === 100`)
+	b.within(nextReading, fmt.Sprintf(`document.querySelector("#found").textContent === %q && document.querySelectorAll("tbody tr").length === 100`, found))
 	b.accessible()
 
 	require.NotEqual(t, "run", b.text("document.title"), "keys are text")
