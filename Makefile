@@ -2,10 +2,10 @@
 
 .PHONY: test check check-long adapters bench
 
-test: ## while you work: the library on every topology (48 s)
+test: ## while you work: the library on every topology (50 s)
 	@$(MAKE) --no-print-directory -C test $@
 
-check: ## before a merge: all modules and the linters, as in CI's main job (18 minutes)
+check: ## before a merge: all modules and the linters, as in CI's main job (19 minutes)
 	@.ci/run
 
 check-long: ## before a release: chaos, mutants, models, other servers and clients (hours)
