@@ -295,8 +295,8 @@ func TestInABrowser(t *testing.T) {
 	redis.Run()
 	b.until(`document.querySelector("#state").textContent === "live"`)
 
-	// Many locks. On a busy machine, a reading of them can end unfinished after 30 s. The page then pauses four times as
-	// long before the next one.
+	// Many locks. On a busy machine, a reading of them can end unfinished after 30 s. After two such readings, the page
+	// pauses four times as long.
 	const nextReading = 3*time.Minute + patience
 	many, found := 10_000, "10,000 found"
 	if testing.Short() { // or the race detector would starve the tests of other modules
