@@ -75,7 +75,7 @@ func TestRequiredEventsOfAnUnknownDatabase(t *testing.T) {
 // cannot be told which database it is, none are listened to, until it can.
 func TestNoKeyspaceSubscriptionForAnUnknownDatabase(t *testing.T) {
 	harness.Parallel(t)
-	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe")
+	server := redistest.Start(t, "--notify-keyspace-events", "Kgxe", "--slowlog-log-slower-than", "0", "--slowlog-max-len", "100000")
 	client := harness.ACLClient(t, server, append([]string{"+config|get", "+select"}, harness.ACLRules...))
 	client.Options().OnConnect = func(ctx context.Context, conn *redis.Conn) error { return conn.Select(ctx, 3).Err() }
 	admin, inThree := server.Client(nil), server.Client(func(o *redis.Options) { o.DB = 3 })
@@ -94,6 +94,17 @@ func TestNoKeyspaceSubscriptionForAnUnknownDatabase(t *testing.T) {
 	require.NoError(t, admin.Do(ctx, "acl", "setuser", "locker", "+client|info").Err())
 	harness.Eventually(t, "it listens to the events of both keys", func() bool { return len(channels()) == 2 })
 	require.ElementsMatch(t, []string{"__keyspace@3__:app:a", "__keyspace@3__:app:b"}, channels())
+	// The first look at the channels can come before a wrong subscription. The slow log has every command.
+	commands, err := admin.SlowLogGet(ctx, -1).Result()
+	require.NoError(t, err)
+	var subscribed []string
+	for _, command := range commands {
+		if command.Args[0] == "subscribe" {
+			subscribed = append(subscribed, command.Args[1:]...)
+		}
+	}
+	require.Contains(t, subscribed, "__keyspace@3__:app:a")
+	require.NotContains(t, strings.Join(subscribed, " "), "__keyspace@0__")
 	require.NoError(t, inThree.Del(ctx, "app:a", "app:b").Err())
 	for _, l := range waiting {
 		harness.Serve(t, l)
