@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"strings"
+	"time"
 )
 
 // headlines are the scenarios of the summary, described so that they need no legend.
@@ -85,22 +86,14 @@ func (r *results) readme() string {
 func (d *document) worstRate() {
 	var worst summary
 	var sentence string
-	consider := func(scenario, text string) {
-		if ratio, best := d.ratioToBestPeer(scenario); ratio.rounds > 0 && (worst.rounds == 0 || ratio.median < worst.median) {
-			worst, sentence = ratio, fmt.Sprintf("%s times that of %s (%s; %s)", hundredths(ratio.median), best, text, nameOfWay(scenario))
+	for _, table := range rateTables() {
+		for _, row := range table.rows {
+			for _, scenario := range []string{row.scenario, atRoundTrip(row.scenario, table.roundTrip)} {
+				if ratio, best := d.ratioToBestPeer(scenario); ratio.rounds > 0 && (worst.rounds == 0 || ratio.median < worst.median) {
+					worst, sentence = ratio, fmt.Sprintf("%s times that of %s (%s; %s)", hundredths(ratio.median), best, row.text, nameOfWay(scenario))
+				}
+			}
 		}
-	}
-	for i, scenario := range uncontendedAt(0) {
-		text := fmt.Sprintf("%s goroutines with a key each", thousands(float64(goroutines[i])))
-		if goroutines[i] == 1 {
-			text = "one goroutine on a free key"
-		}
-		consider(scenario, text)
-		consider(atRoundTrip(scenario, far), text)
-	}
-	for _, h := range headlines {
-		consider(h.scenario, h.text)
-		consider(atRoundTrip(h.scenario, near), h.text)
 	}
 	if worst.rounds > 0 {
 		d.text("In [the tables of locks per second](docs/performance.md#measured), redislock's worst rate is\n%s.", sentence)
@@ -111,7 +104,6 @@ func (d *document) worstRate() {
 func (r *results) summary() string {
 	d := r.document()
 	d.headlineWaits()
-	d.headlineGoroutines()
 	d.headlineRates()
 	d.headlineCosts()
 	d.headlineFaults()
@@ -145,27 +137,46 @@ func timesPeer(ratio summary, peer string) string {
 	return fmt.Sprintf("**%s**%s × %s", hundredths(ratio.median), rangeOf(ratio), peer)
 }
 
-// headlineGoroutines shows the rates with a key for each goroutine.
-func (d *document) headlineGoroutines() {
-	var rows [][]string
+// A rateTable shows the locks per second of some scenarios, on loopback and at one round trip.
+type rateTable struct {
+	head      string
+	roundTrip time.Duration
+	rows      []rateRow
+}
+
+// A rateRow has a label for its table, and a text that needs no table around it.
+type rateRow struct{ scenario, label, text string }
+
+// rateTables returns the summary's tables of rates: those with a key for each goroutine, and the headlines.
+func rateTables() []rateTable {
+	free, others := rateTable{head: "goroutines, a key each", roundTrip: far}, rateTable{head: "scenario", roundTrip: near}
 	for i, scenario := range uncontendedAt(0) {
-		if here, there := d.againstBestPeer(scenario), d.againstBestPeer(atRoundTrip(scenario, far)); here != notMeasured || there != notMeasured {
-			rows = append(rows, []string{thousands(float64(goroutines[i])), here, there})
+		count := thousands(float64(goroutines[i]))
+		text := count + " goroutines with a key each"
+		if goroutines[i] == 1 {
+			text = "one goroutine on a free key"
 		}
+		free.rows = append(free.rows, rateRow{scenario, count, text})
 	}
-	d.text("Locks per second, and their ratio to those of the fastest other library. Brackets give the range over the rounds. " +
-		"On a cluster, rueidislock is the only other library measured.")
-	d.table([]string{"goroutines, a key each", "loopback", nameOfWay(atRoundTrip("", far))}, rows)
+	for _, h := range headlines {
+		others.rows = append(others.rows, rateRow{h.scenario, h.text, h.text})
+	}
+	return []rateTable{free, others}
 }
 
 func (d *document) headlineRates() {
-	var rows [][]string
-	for _, h := range headlines {
-		if here, there := d.againstBestPeer(h.scenario), d.againstBestPeer(atRoundTrip(h.scenario, near)); here != notMeasured || there != notMeasured {
-			rows = append(rows, []string{h.text, here, there})
+	d.text("Locks per second, and their ratio to those of the fastest other library. Brackets give the range over the rounds. " +
+		"On a cluster, rueidislock is the only other library measured.")
+	for _, table := range rateTables() {
+		var rows [][]string
+		for _, row := range table.rows {
+			here, there := d.againstBestPeer(row.scenario), d.againstBestPeer(atRoundTrip(row.scenario, table.roundTrip))
+			if here != notMeasured || there != notMeasured {
+				rows = append(rows, []string{row.label, here, there})
+			}
 		}
+		d.table([]string{table.head, "loopback", nameOfWay(atRoundTrip("", table.roundTrip))}, rows)
 	}
-	d.table([]string{"scenario", "loopback", nameOfWay(atRoundTrip("", near))}, rows)
 }
 
 const notMeasured = "–"
