@@ -211,11 +211,35 @@ func (a *actor) unlock(c *claim) {
 		a.mix.tell("%s has released: %v", c, uses(c.lock.Release)(ctx))
 		return
 	}
-	a.unlocked(c, began, uses(c.lock.Unlock)())
+	a.unlocked(c, began, unlockPatience, uses(c.lock.Unlock)())
+}
+
+// unlockPatience is how long a caller certainly waits for a release, if its lease lasts.
+const unlockPatience = time.Second
+
+// patienceOfDo returns how long Do certainly waits for a release that begins now. Inside other locks, that is half of the
+// time that its caller has left, but half a second at least: see "A release inside another lock" in docs/durations.md.
+func (a *actor) patienceOfDo(ctx context.Context, c *claim) time.Duration {
+	const lossMargin = 5 * time.Millisecond // by which a lock is lost before its ValidUntil
+	left := never
+	for l := redislock.FromContext(ctx); l != nil && !c.chosen; {
+		var outer claim
+		a.mix.locked(func() {
+			outer = *a.mix.claims[slices.IndexFunc(a.mix.claims, func(c *claim) bool { return c.lock == l })]
+		})
+		if outer.over == never {
+			left = min(left, time.Until(l.ValidUntil())-outer.margin-lossMargin)
+		}
+		l = outer.under
+	}
+	if deadline, ok := ctx.Deadline(); ok && left != never {
+		left = min(left, time.Until(deadline))
+	}
+	return min(unlockPatience, max(left/2, 500*time.Millisecond))
 }
 
 // unlocked checks that a release was not given up early, which Shutdown must not cause either.
-func (a *actor) unlocked(c *claim, began time.Duration, err error) {
+func (a *actor) unlocked(c *claim, began, patience time.Duration, err error) {
 	m, now := a.mix, a.mix.now()
 	m.locked(func() {
 		m.story.add("%s has unlocked: %v", c, err)
@@ -223,7 +247,11 @@ func (a *actor) unlocked(c *claim, began time.Duration, err error) {
 			return
 		}
 		m.later = append(m.later, func() {
-			if m.spared(slowed, began, now) && now < min(c.expires, c.service.closed, began+time.Second, began+c.ttl/2) {
+			// A ReleaseValue in the holder's manager can end the lock first. The outcome is then that of its wait, not the holder's.
+			if slices.ContainsFunc(m.breaks, func(b *breaking) bool { return b.owner == c && errors.Is(b.err, err) }) {
+				return
+			}
+			if m.spared(slowed, began, now) && now < min(c.expires, c.service.closed, began+patience, began+c.ttl/2) {
 				m.story.violation("release: that of %s is given up after %v: %v", c, now-began, err)
 			}
 		})
@@ -248,19 +276,19 @@ func (a *actor) wait(ctx context.Context, c *claim, l *redislock.Lock) {
 
 // do plays a call that runs a function under a lock.
 func (a *actor) do(ctx context.Context, c *claim, call func(fn func(context.Context) error) error, body func(context.Context)) error {
-	returned := never
+	returned, patience := never, unlockPatience
 	err := call(func(held context.Context) error {
 		a.answered(ctx, c, uses(redislock.FromContext)(held), nil)
 		body(held)
 		a.ends(c)
-		returned = a.mix.now()
+		returned, patience = a.mix.now(), a.patienceOfDo(ctx, c)
 		a.mix.tell("%s returns", c)
 		return nil
 	})
 	if returned == never {
 		a.answered(ctx, c, nil, err)
 	} else {
-		a.unlocked(c, returned, inside.OutcomeOfRelease(c.lock, err))
+		a.unlocked(c, returned, patience, inside.OutcomeOfRelease(c.lock, err))
 		a.judgeRun(c, err)
 	}
 	return err

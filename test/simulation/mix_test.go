@@ -35,6 +35,9 @@ func TestRegressionMixes(t *testing.T) {
 		100,        // a quorum called a free key taken, as releases of its chosen value were unanswered
 		1799175996, // a break and a reader fell between a claim's SET and its stalled INCRBY
 		1799511945, // a key was called taken, as the connection of a redirected request had failed
+		1799582991, // a Do within a job left its caller half of the outer lease
+		1799583159, // so did one within the load of Once
+		1799583142, // the wait of a ReleaseValue was taken for that of the holder
 	} {
 		scenario(playMix).passes(t, "TestMixes", seed)
 	}
