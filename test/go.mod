@@ -15,7 +15,7 @@ require (
 	github.com/go-sql-driver/mysql v1.11.0
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270110094035-7fa21bdb19e4
+	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
 	github.com/redislock/redislock/adapters/pgx v0.0.0-00010101000000-000000000000
 	github.com/redislock/redislock/otel v0.0.0-00010101000000-000000000000
 	github.com/redislock/redislock/ui v0.0.0-00010101000000-000000000000

@@ -10,7 +10,7 @@ require (
 	github.com/alicebob/miniredis/v2 v2.41.0
 	github.com/hibiken/asynq v0.26.0
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270110094035-7fa21bdb19e4
+	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
 	github.com/stretchr/testify v1.12.1
 )
 

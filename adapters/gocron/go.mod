@@ -12,7 +12,7 @@ require (
 	github.com/google/uuid v1.6.0
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270110094035-7fa21bdb19e4
+	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
 	github.com/stretchr/testify v1.12.1
 )
 

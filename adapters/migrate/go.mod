@@ -9,7 +9,7 @@ replace github.com/redislock/redislock => ../..
 require (
 	github.com/golang-migrate/migrate/v4 v4.20.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270110094035-7fa21bdb19e4
+	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
 	github.com/stretchr/testify v1.12.1
 )
 

@@ -11,7 +11,7 @@ require (
 	github.com/aws/aws-sdk-go-v2 v1.49.0
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.116.1
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270110094035-7fa21bdb19e4
+	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
 	github.com/stretchr/testify v1.12.1
 	github.com/tus/tusd/v2 v2.10.4
 	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f

@@ -15,7 +15,7 @@ require (
 	github.com/labstack/echo/v4 v4.16.6
 	github.com/labstack/echo/v5 v5.5.0
 	github.com/redis/go-redis/v9 v9.24.1
-	github.com/redislock/redislock v0.0.0-20270110094035-7fa21bdb19e4
+	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
 	github.com/redislock/redislock/adapters/idempotency v0.0.0-20270101154309-bf77a7920980
 	github.com/stretchr/testify v1.12.1
 )
