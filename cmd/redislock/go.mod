@@ -9,7 +9,7 @@ require (
 	github.com/mattn/go-runewidth v0.0.35
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redislock/redislock v0.0.0-20270110123631-bf4147aeb8ff
-	github.com/redislock/redislock/ui v0.0.0-20270110100412-ff9edce2feca
+	github.com/redislock/redislock/ui v0.0.0-20270110123745-612eb83aa4b6
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.1.0
 	github.com/stretchr/testify v1.12.1
